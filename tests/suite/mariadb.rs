@@ -1,13 +1,13 @@
 //! The suite on MariaDB, and on MySQL. Where the two differ, MariaDB alone reads `/*M! … */`, and MySQL alone `/*!80000 … */`.
 
-mod claim_insert_beside_others;
-mod g3_lost_connections;
-mod g4_commit_unknown;
-mod g8_sessions;
+mod claim_insert_concurrency;
+mod commit_unknown;
+mod lost_connections;
 mod only_galera;
 mod only_mariadb;
 mod only_servers;
-mod purge_beside_others;
+mod purge_concurrency;
+mod session_clocks;
 #[path = "suite.rs"]
 mod suite;
 

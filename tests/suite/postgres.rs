@@ -1,13 +1,13 @@
 //! The suite on PostgreSQL.
 
-mod claim_insert_beside_others;
-mod g3_lost_connections;
-mod g4_commit_unknown;
-mod g7_server_log;
-mod g8_sessions;
+mod claim_insert_concurrency;
+mod commit_unknown;
+mod lost_connections;
 mod only_postgres;
 mod only_servers;
-mod purge_beside_others;
+mod purge_concurrency;
+mod server_log;
+mod session_clocks;
 #[path = "suite.rs"]
 mod suite;
 

@@ -1,20 +1,20 @@
 //! One behavioural suite for all databases: a module for each guarantee, and one for each option.
 
+mod atomicity;
 mod claim_insert;
+mod clock;
+mod consumers;
+mod disposition;
+mod duplicates;
 mod each;
 mod fingerprint;
-mod g1_one_effect;
-mod g2_processed_is_committed;
-mod g3_all_or_nothing;
-mod g5_keys;
-mod g6_consumers;
-mod g7_duplicates;
-mod g8_clock;
-mod g9_error_codes;
 pub(crate) mod harness;
+mod keys;
 mod migrate;
 mod occurred_at;
+mod one_effect;
 mod operating;
+mod processed_is_committed;
 mod purge;
 mod replay;
 mod sequence;

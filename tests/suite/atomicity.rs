@@ -115,7 +115,7 @@ async fn a_killed_process_leaves_all_or_nothing() {
         running.await.unwrap();
     }
     let world = World::new().await;
-    let mut process = world.process("suite::g3_all_or_nothing::a_killed_process_leaves_all_or_nothing");
+    let mut process = world.process("suite::atomicity::a_killed_process_leaves_all_or_nothing");
     let mut output = BufReader::new(process.stdout.take().unwrap()).lines();
     while output.next_line().await.unwrap().expect("a handler that runs") != "running" {}
     process.kill().await.unwrap();

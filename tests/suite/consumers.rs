@@ -75,8 +75,8 @@ async fn handlers_with_one_name_are_refused() {
         let refused = refused.unwrap_err();
         assert!(matches!(Error::find(&refused), Some(Error::ConsumerCollision { .. })), "{refused}");
         let text = Error::find(&refused).unwrap().to_string();
-        assert!(text.contains("g6_consumers::billing::grant_credit"), "{text}");
-        assert!(text.contains("g6_consumers::mail::send_receipt"), "{text}");
+        assert!(text.contains("consumers::billing::grant_credit"), "{text}");
+        assert!(text.contains("consumers::mail::send_receipt"), "{text}");
     }
     assert_eq!((world.effects().await, world.claims().await), (0, 0));
 }

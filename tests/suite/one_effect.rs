@@ -76,7 +76,7 @@ async fn of_two_processes_one_runs() {
     let world = World::new().await;
     // SQLite's processes work with a write-ahead log from here on.
     world.run(crate::ISOLATION[0]).await;
-    let mut processes = [(); 2].map(|()| world.process("suite::g1_one_effect::of_two_processes_one_runs"));
+    let mut processes = [(); 2].map(|()| world.process("suite::one_effect::of_two_processes_one_runs"));
     for process in &mut processes {
         assert!(process.wait().await.unwrap().success());
     }

@@ -1,0 +1,1 @@
+//! Checks the programs, SQL recipes and links in the documentation.

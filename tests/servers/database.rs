@@ -1,3 +1,5 @@
+//! Empty databases for single tests.
+
 use tempfile::TempDir;
 
 use crate::server::Server;
@@ -5,34 +7,34 @@ use crate::server::Server;
 /// An empty database.
 pub struct Database {
     url: String,
-    /// SQLite's; it is removed with this value.
-    _folder: Option<TempDir>,
+    /// Holds the SQLite file, which is deleted on drop.
+    _directory: Option<TempDir>,
 }
 
 impl Database {
-    /// A file in a temporary folder.
-    #[expect(clippy::unused_async, reason = "tests call the three alike")]
+    /// Creates a SQLite database in a temporary directory.
+    #[expect(clippy::unused_async, reason = "the three constructors have the same signature")]
     pub async fn sqlite() -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let url = format!("sqlite://{}/test.sqlite?mode=rwc", folder.path().display());
-        Self { url, _folder: Some(folder) }
+        let directory = tempfile::tempdir().expect("failed to create a temporary directory");
+        let url = format!("sqlite://{}/test.sqlite?mode=rwc", directory.path().display());
+        Self { url, _directory: Some(directory) }
     }
 
-    /// A database on the PostgreSQL server of this process.
+    /// Creates a database on the shared PostgreSQL server.
     pub async fn postgres() -> Self {
         Server::postgres().await.database().await
     }
 
-    /// A database on the MariaDB server of this process.
+    /// Creates a database on the shared MariaDB server.
     pub async fn mariadb() -> Self {
         Server::mariadb().await.database().await
     }
 
     pub(crate) fn on_server(url: String) -> Self {
-        Self { url, _folder: None }
+        Self { url, _directory: None }
     }
 
-    /// The address, for sqlx.
+    /// Returns the connection URL.
     #[must_use]
     pub fn url(&self) -> &str {
         &self.url

@@ -1,23 +1,29 @@
 //! Databases and servers for the tests.
 //!
-//! [`Database`] is an empty database of a test's own. PostgreSQL and MariaDB are private servers: a test process starts
-//! each on first use, and it ends with the process. To use a server of your own, name an account that may create
-//! databases; the databases stay there.
+//! [`Database`] is an empty database for one test. Each test process starts a private PostgreSQL or MariaDB [`Server`]
+//! on first use, which stops when the process exits. To use an existing server instead, set one of these variables to
+//! an account that can create databases. The tests do not drop the databases they create.
 //!
 //! | variable | for example |
 //! |---|---|
 //! | `IDEMPOTENT_TEST_POSTGRES` | `postgres://postgres:secret@127.0.0.1:5432/postgres` |
 //! | `IDEMPOTENT_TEST_MYSQL` | `mysql://root:secret@127.0.0.1:3306/mysql` |
 //!
-//! [`Proxy`] stands before a server, counts round trips and cuts connections.
-#![allow(clippy::missing_panics_doc, reason = "every function panics if it cannot do its work: that fails the test")]
+//! [`Proxy`] sits in front of a server, counts round trips and cuts connections. [`Service`] runs an example program.
+#![allow(clippy::missing_panics_doc, reason = "every function panics on failure, which fails the test")]
 
 mod database;
+mod port;
 mod process;
 mod program;
 mod proxy;
 mod server;
+mod service;
+mod wait;
 
 pub use database::Database;
+pub use port::free_port;
 pub use proxy::{Cut, Proxy};
 pub use server::Server;
+pub use service::Service;
+pub use wait::eventually;

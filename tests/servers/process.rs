@@ -1,4 +1,4 @@
-//! Server processes that end with the process that started them.
+//! Server processes that stop when the test process exits.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -11,10 +11,10 @@ use url::Url;
 
 use crate::program::Program;
 
-/// Runs beside the server and takes commands from a pipe. The pipe ends when the test process does, by whatever cause:
-/// then the server is stopped and its folder removed.
+/// A shell script that reads commands from a pipe. The pipe closes when the test process exits, even if it is killed.
+/// The script then stops the server and deletes its directory.
 ///
-/// All processes of a server hold its lock, so that a new one waits for what a killed one has left behind.
+/// Every server process inherits a file lock, so a restart waits until the children of a killed server have exited.
 const SUPERVISOR: &str = r#"
 start() {
     port=$1
@@ -25,13 +25,19 @@ start() {
         sleep 0.02
     done
 }
-stop() { kill -s "$1" "$server"; wait "$server" 2>/dev/null; }
+stop() {
+    [ "$server" ] || return
+    kill -s "$1" "$server"
+    wait "$server" 2>/dev/null
+    server=
+}
+shut_down() { stop "${shutdown_signal:-TERM}"; }
 fail() { tail -n 50 log; exit 1; }
 
 cd "$(mktemp -d)" || exit
 export TMPDIR="$PWD"
 trap 'rm -rf "$PWD"' EXIT
-trap : PIPE # An answer that nobody reads must not end the supervisor before its server.
+trap : PIPE # Writing to a closed pipe must not skip the cleanup.
 prepare >log 2>&1 || fail
 while read -r command; do
     $command
@@ -40,18 +46,17 @@ done
 stop "$stop_signal"
 "#;
 
-/// The supervisor of a server.
+/// A handle to a server's supervisor script.
 pub(crate) struct Process {
     package: &'static str,
     _shell: Child,
     commands: ChildStdin,
-    answers: BufReader<ChildStdout>,
-    folder: PathBuf,
+    responses: BufReader<ChildStdout>,
+    directory: PathBuf,
 }
 
 impl Process {
-    /// Sets a server up for the account in the URL. PgBouncer's URL is that of the database behind it, and a standby's
-    /// that of its primary.
+    /// Initializes a server with the credentials in `url`. For PgBouncer or a standby, `url` is the upstream server.
     pub(crate) async fn prepare(program: &Program, url: &Url) -> Self {
         // Servers refuse to run as root.
         let root = fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0);
@@ -67,33 +72,34 @@ impl Process {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
-            // Ctrl-C in a terminal is for the tests. The supervisor has to clean up after them.
+            // Keeps Ctrl-C from reaching the supervisor, which has to clean up afterwards.
             .process_group(0)
             .spawn()
-            .expect("a shell");
+            .expect("failed to run `sh`");
         let commands = shell.stdin.take().expect("a pipe");
-        let answers = BufReader::new(shell.stdout.take().expect("a pipe"));
-        let mut process = Self { package: program.package, _shell: shell, commands, answers, folder: PathBuf::new() };
-        process.tell("true").await;
+        let responses = BufReader::new(shell.stdout.take().expect("a pipe"));
+        let mut process =
+            Self { package: program.package, _shell: shell, commands, responses, directory: PathBuf::new() };
+        process.run("true").await;
         process
     }
 
-    /// Returns when the command, `start PORT` or `stop SIGNAL`, is done.
-    pub(crate) async fn tell(&mut self, command: &str) {
-        // If the supervisor has ended, its answer says why.
+    /// Runs `start PORT`, `stop SIGNAL` or `shut_down`, and waits for it to finish.
+    pub(crate) async fn run(&mut self, command: &str) {
+        // If the supervisor has exited, its output says why.
         let _ = self.commands.write_all(format!("{command}\n").as_bytes()).await;
-        let mut answer = String::new();
-        self.answers.read_line(&mut answer).await.expect("an answer");
-        if let Some(folder) = answer.strip_prefix("done in ") {
-            self.folder = folder.trim_end().into();
+        let mut response = String::new();
+        self.responses.read_line(&mut response).await.expect("failed to read from the supervisor");
+        if let Some(directory) = response.strip_prefix("done in ") {
+            self.directory = directory.trim_end().into();
         } else {
-            self.answers.read_to_string(&mut answer).await.expect("the end of the log");
-            panic!("{0} does not start. `apt-get install {0}` installs it.\n{answer}", self.package);
+            self.responses.read_to_string(&mut response).await.expect("failed to read from the supervisor");
+            panic!("{0} failed to start. If it is missing, run `apt-get install {0}`.\n{response}", self.package);
         }
     }
 
-    /// What the server has printed.
+    /// Returns the server's output.
     pub(crate) fn log(&self) -> String {
-        fs::read_to_string(self.folder.join("log")).expect("a log")
+        fs::read_to_string(self.directory.join("log")).expect("failed to read the log")
     }
 }

@@ -1,19 +1,20 @@
-//! How each server is set up and run. Nothing has to survive a crash of the machine, so nothing is synced.
+//! Shell scripts that set up and run each server. Test data need not survive a power failure, so fsync is off.
 
-/// A server's program.
+/// Describes how to run one kind of server.
 pub(crate) struct Program {
-    /// Debian's package.
+    /// The Debian package that provides it.
     pub(crate) package: &'static str,
-    /// The account that runs it if the tests are root.
+    /// The account that runs it when the tests run as root.
     pub(crate) account: &'static str,
-    /// Its address, without port and password.
+    /// Its URL, without port and password.
     pub(crate) url: &'static str,
-    /// Shell text: `stop_signal`, and the functions `prepare`, `serve`, which becomes the server, and `ready`.
+    /// Defines the functions `prepare`, `serve` (which must `exec` the server) and `ready`. Sets `stop_signal` for
+    /// cleanup, and `shutdown_signal` if a clean shutdown needs a signal other than `TERM`.
     pub(crate) script: &'static str,
 }
 
-/// `tests/engines` puts other versions into the path. The password is sent as it is: SCRAM takes an unoptimised client tens of
-/// milliseconds. Deadlocks are found early, and dead rows stay, so that a test can count them.
+/// `tests/engines` selects other versions through `PATH`. Passwords are sent in clear text because SCRAM takes tens of
+/// milliseconds in a debug build. Deadlocks are detected quickly, and autovacuum is off so tests can count dead rows.
 pub(crate) const POSTGRES: Program = Program {
     package: "postgresql",
     account: "postgres",
@@ -21,6 +22,7 @@ pub(crate) const POSTGRES: Program = Program {
     script: r#"
 PATH="$PATH:$(ls -rvd /usr/lib/postgresql/*/bin 2>/dev/null | paste -sd :)"
 stop_signal=QUIT # KILL would leave shared memory behind.
+shutdown_signal=INT # TERM would wait for every client to disconnect.
 prepare() {
     if [ "$upstream" ]; then
         PGPASSWORD=$password pg_basebackup --host="$host" --port="$upstream" --username="$user" --pgdata=data \
@@ -29,7 +31,7 @@ prepare() {
     fi
     echo "$password" >password
     initdb --pgdata=data --username=postgres --auth=password --pwfile=password --encoding=UTF8 --locale=C --no-sync
-    # What every database of the server begins with.
+    # Optional SQL for the template that every new database copies.
     [ -z "$IDEMPOTENT_TEST_TEMPLATE" ] || echo "$IDEMPOTENT_TEST_TEMPLATE" | postgres --single -j -D data \
         -c exit_on_error=on template1
 }
@@ -41,7 +43,7 @@ ready() { pg_isready --host=127.0.0.1 --port="$port"; }
 "#,
 };
 
-/// `tests/engines` gives MySQL's programs these names, so the options are some that both know.
+/// `tests/engines` runs MySQL under the same program names, so the options must work on both.
 pub(crate) const MARIADB: Program = Program {
     package: "mariadb-server",
     account: "mysql",
@@ -64,7 +66,7 @@ ready() { mariadb-admin --no-defaults --protocol=tcp --host=127.0.0.1 --port="$p
 "#,
 };
 
-/// Its URL is that of the database behind it, with another port.
+/// Uses the upstream database's URL with a different port.
 pub(crate) const PGBOUNCER: Program = Program {
     package: "pgbouncer",
     account: "postgres",
@@ -93,15 +95,15 @@ ready() { pg_isready --host=127.0.0.1 --port="$port"; }
 "#,
 };
 
-/// Without Erlang's distribution, whose daemon `epmd` would outlive the test. Debian's `rabbitmq-server` in the path writes its logs to
-/// `/var/log`, so this runs the one behind it.
+/// Erlang distribution is off, because its `epmd` daemon would outlive the test. Debian's `rabbitmq-server` wrapper
+/// logs to `/var/log`, so this runs the wrapped script. `IDEMPOTENT_TEST_RABBITMQ_SERVER` selects another one.
 pub(crate) const RABBITMQ: Program = Program {
     package: "rabbitmq-server",
     account: "rabbitmq",
     url: "amqp://tests@127.0.0.1/%2f",
     script: r#"
 stop_signal=KILL
-prepare() { echo '{lookup, [file]}.' >inetrc; } # No questions to a name server.
+prepare() { echo '{lookup, [file]}.' >inetrc; } # No DNS lookups.
 serve() {
     cat >rabbitmq.conf <<END
 listeners.tcp.1 = 127.0.0.1:$port
@@ -114,13 +116,13 @@ END
     export RABBITMQ_CONFIG_FILE="$PWD/rabbitmq.conf" RABBITMQ_CONF_ENV_FILE=/dev/null
     export RABBITMQ_ENABLED_PLUGINS_FILE="$PWD/plugins" RABBITMQ_MNESIA_BASE="$PWD" RABBITMQ_LOG_BASE="$PWD"
     export RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS="-noinput -sname tests@localhost -start_epmd false -dist_listen false -erl_epmd_port 1"
-    exec /usr/lib/rabbitmq/bin/rabbitmq-server
+    exec "${IDEMPOTENT_TEST_RABBITMQ_SERVER:-/usr/lib/rabbitmq/bin/rabbitmq-server}"
 }
 ready() { grep -qi ":$(printf %04x "$port") 00000000:0000 0A" /proc/net/tcp; }
 "#,
 };
 
-/// Without a password: the client does not take it from the URL.
+/// Requires no password, because the client does not read one from the URL.
 pub(crate) const NATS: Program = Program {
     package: "nats-server",
     account: "nats",
@@ -134,7 +136,8 @@ ready() { grep -qi ":$(printf %04x "$port") 00000000:0000 0A" /proc/net/tcp; }
 "#,
 };
 
-/// Moto answers as AWS does. Debian has no package of it, so `pip` installs it for each server, unless it is there.
+/// Moto emulates AWS and keeps its data in memory. Debian does not package it, so unless it is on `PATH`, `pip`
+/// installs it for each server.
 pub(crate) const MOTO: Program = Program {
     package: "python3-venv",
     account: "daemon",

@@ -1,3 +1,5 @@
+//! A TCP proxy that injects network faults.
+
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -6,9 +8,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 use url::Url;
 
-/// A proxy before a PostgreSQL or MariaDB database, whose URL turns TLS off.
+/// A TCP proxy in front of a server. It inspects requests, so the URL must disable TLS.
 ///
-/// It runs in the test's runtime. Dropped, it closes its connections.
+/// It runs on the test's runtime, and closes its connections when dropped.
 pub struct Proxy {
     url: Url,
     state: Arc<Mutex<State>>,
@@ -22,9 +24,9 @@ pub enum Cut {
     Before(&'static str),
     /// When the server has answered the next request that contains this text. The reply is lost.
     After(&'static str),
-    /// Never: nobody hears of the next request that contains this text, and its connection stays.
+    /// Never. The next request that contains this text is discarded, and its connection hangs.
     Silent(&'static str),
-    /// After so many more bytes of requests and replies together.
+    /// After this many more bytes, counting both directions.
     Bytes(usize),
 }
 
@@ -32,10 +34,11 @@ pub enum Cut {
 struct State {
     cut: Option<Cut>,
     round_trips: usize,
+    is_offline: bool,
 }
 
 impl Proxy {
-    /// A proxy before the database with this URL.
+    /// Starts a proxy in front of the server at this URL.
     pub async fn start(database: &str) -> Self {
         let mut url = Url::parse(database).expect("a URL");
         let port = url.port().unwrap_or(if url.scheme() == "mysql" { 3306 } else { 5432 });
@@ -56,31 +59,40 @@ impl Proxy {
         Self { url, state, listening: listening.abort_handle() }
     }
 
-    /// The address of the database through the proxy.
+    /// Returns the URL that connects through the proxy.
     #[must_use]
     pub fn url(&self) -> &str {
         self.url.as_str()
     }
 
-    /// Closes one connection at this point. Later ones work.
+    /// Closes one connection at this point. Other connections are unaffected.
     pub fn cut(&self, cut: Cut) {
         lock(&self.state).cut = Some(cut);
     }
 
-    /// How often a client has sent something after the server had answered, over all connections. A client that closes its
-    /// connection in an orderly way sends something, too.
+    /// Starts an outage: every connection is closed as soon as either side sends anything.
+    pub fn go_offline(&self) {
+        lock(&self.state).is_offline = true;
+    }
+
+    /// Ends the outage.
+    pub fn go_online(&self) {
+        lock(&self.state).is_offline = false;
+    }
+
+    /// Counts the requests that followed a reply, over all connections. A graceful disconnect counts as a request.
     #[must_use]
     pub fn round_trips(&self) -> usize {
         lock(&self.state).round_trips
     }
 
-    /// Whether a cut has yet to happen.
+    /// Returns whether a cut is still pending.
     #[must_use]
     pub fn is_waiting(&self) -> bool {
         lock(&self.state).cut.is_some()
     }
 
-    /// Counts from zero again, and forgets a cut that has not happened.
+    /// Resets the round trip count, cancels a pending cut and ends an outage.
     pub fn reset(&self) {
         *lock(&self.state) = State::default();
     }
@@ -93,7 +105,7 @@ impl Drop for Proxy {
 }
 
 impl State {
-    /// Takes the cut if it is to happen at this chunk.
+    /// Takes the cut if this chunk triggers it.
     fn cut_at(&mut self, chunk: &[u8], is_request: bool) -> Option<Cut> {
         let happens = match &mut self.cut {
             Some(Cut::Bytes(left)) if *left > chunk.len() => {
@@ -122,7 +134,7 @@ async fn relay(mut client: TcpStream, server: String, state: Arc<Mutex<State>>) 
             length = client.read(&mut request) => (&request[..length?], true),
             length = server.read(&mut reply) => (&reply[..length?], false),
         };
-        if chunk.is_empty() {
+        if chunk.is_empty() || lock(&state).is_offline {
             return Ok(());
         }
         let cut = {

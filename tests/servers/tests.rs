@@ -1,4 +1,4 @@
-//! What the servers and the proxy promise.
+//! Tests for the test servers and the proxy.
 
 use std::env;
 use std::io::{BufRead as _, BufReader};
@@ -13,7 +13,7 @@ async fn connect(url: &str) -> sqlx::Result<AnyConnection> {
     AnyConnection::connect(url).await
 }
 
-/// A connection to a database that was empty, and has a table now.
+/// Connects and creates a table, which fails if the database was not empty.
 async fn with_table(url: &str) -> AnyConnection {
     let mut connection = connect(url).await.unwrap();
     connection.execute("CREATE TABLE t (k INT)").await.unwrap();
@@ -34,11 +34,15 @@ async fn databases_are_empty() {
 }
 
 #[tokio::test]
-async fn a_killed_server_keeps_what_was_committed() {
+async fn committed_data_survives_a_kill_and_a_clean_stop() {
     for mut server in [Server::own_postgres().await, Server::own_mariadb().await] {
         let database = server.database().await;
         with_table(database.url()).await.execute("INSERT INTO t VALUES (1)").await.unwrap();
         server.kill_server().await;
+        connect(database.url()).await.unwrap_err();
+        server.restart().await;
+        let _open_connection = connect(database.url()).await.unwrap();
+        server.stop().await;
         connect(database.url()).await.unwrap_err();
         server.restart().await;
         assert_eq!(rows(database.url()).await, 1);
@@ -46,7 +50,7 @@ async fn a_killed_server_keeps_what_was_committed() {
 }
 
 #[tokio::test]
-async fn the_log_holds_errors_with_their_database() {
+async fn logged_errors_name_their_database() {
     let server = Server::own_postgres().await;
     let database = server.database().await;
     connect(database.url()).await.unwrap().execute("SELECT mistake").await.unwrap_err();
@@ -104,14 +108,14 @@ async fn a_proxy_cuts_one_connection() {
 
 /// The test runs itself again in a process that starts a server and is killed.
 #[tokio::test]
-async fn a_server_ends_with_a_killed_process() {
+async fn a_server_stops_when_the_test_process_is_killed() {
     if env::var_os("TO_BE_KILLED").is_some() {
         let server = Server::own_postgres().await;
         println!("\n{}", server.url());
         std::future::pending::<()>().await;
     }
     let mut process = Command::new(env::current_exe().unwrap())
-        .args(["--exact", "a_server_ends_with_a_killed_process", "--nocapture"])
+        .args(["--exact", "a_server_stops_when_the_test_process_is_killed", "--nocapture"])
         .env("TO_BE_KILLED", "1")
         .stdout(Stdio::piped())
         .spawn()

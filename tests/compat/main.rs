@@ -1,1 +1,23 @@
-//! Checks that programs and data from earlier releases keep working.
+//! Compatibility with the programs and the data of earlier releases. See `README.md` in this folder.
+
+/// Declares one test per database for each function, which is generic over [`harness::Engine`].
+macro_rules! test_on_all_databases {
+    ($($test:ident),* $(,)?) => {
+        test_on_all_databases!(@on postgres Postgres $($test)*);
+        test_on_all_databases!(@on mariadb MySql $($test)*);
+        test_on_all_databases!(@on sqlite Sqlite $($test)*);
+    };
+    (@on $module:ident $database:ident $($test:ident)*) => {
+        mod $module {$(
+            #[tokio::test]
+            async fn $test() {
+                Box::pin(super::$test::<sqlx::$database>()).await;
+            }
+        )*}
+    };
+}
+
+mod format2;
+#[rustfmt::skip]
+mod frozen;
+mod harness;

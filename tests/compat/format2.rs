@@ -1,0 +1,71 @@
+//! The programs and the data of `ed31c91`.
+
+use idempotent_runtime::{Claim, Outcome, deliver, migrate};
+use sqlx::{Pool, Sqlite};
+
+use crate::frozen::{self, messages::deliver_all};
+use crate::harness::{Engine, TestDb, assert_fixture_is_effective};
+
+test_on_all_databases!(
+    released_functions_work,
+    released_options_work,
+    stored_rows_stay_effective,
+    new_tables_and_rows_equal_the_released_ones,
+);
+
+async fn released_functions_work<DB: Engine>() {
+    let db = TestDb::<DB>::empty().await;
+    frozen::functions::run(&db.pool).await.unwrap();
+}
+
+async fn released_options_work<DB: Engine>() {
+    let db = TestDb::<DB>::empty().await;
+    frozen::options::run(&db.pool).await.unwrap();
+}
+
+async fn stored_rows_stay_effective<DB: Engine>() {
+    let db = TestDb::<DB>::load("format2").await;
+    let before = (db.run(DB::DESCRIBE).await, db.contents().await);
+    let pool = Pool::<DB>::connect(db.database.url()).await.unwrap();
+    migrate(&pool).await.unwrap();
+    assert_eq!((db.run(DB::DESCRIBE).await, db.contents().await), before);
+    assert_fixture_is_effective(&pool).await;
+}
+
+/// This is what lets instances of `ed31c91` run beside new ones.
+async fn new_tables_and_rows_equal_the_released_ones<DB: Engine>() {
+    let (released, new) = (TestDb::<DB>::load("format2").await, TestDb::<DB>::empty().await);
+    migrate(&new.pool).await.unwrap();
+    assert_eq!(deliver_all(&new.pool).await.unwrap(), ["processed"; 17]);
+    assert_eq!(new.run(DB::DESCRIBE).await, released.run(DB::DESCRIBE).await);
+
+    // `ed31c91` compares two fingerprints only if their first four bytes are equal. A newer scheme must change those
+    // bytes, or `ed31c91` would report a mismatch for a plain redelivery.
+    let sql = format!(
+        "SELECT {} FROM processed_messages AS claim WHERE fingerprint IS NOT NULL ORDER BY claim.key;
+         UPDATE processed_messages SET fingerprint = NULL",
+        DB::HEX_FINGERPRINT
+    );
+    let fingerprints = new.run(&sql).await;
+    assert_eq!(fingerprints.len(), 2);
+    for (new, released) in fingerprints.iter().zip(&released.run(&sql).await) {
+        assert!(new == released || new[..8] != released[..8], "{new} contradicts {released}");
+    }
+    assert_eq!(new.contents().await, released.contents().await);
+}
+
+#[tokio::test]
+async fn fingerprints_built_without_the_attribute_keep_their_values() {
+    let db = TestDb::<Sqlite>::empty().await;
+    migrate(&db.pool).await.unwrap();
+    let claim = |key: u8| Claim::new("billing", key).unwrap();
+    for claim in [claim(1).fingerprint(100), claim(2).fingerprint(("a:é", 100))] {
+        let outcome = deliver(&db.pool, &claim, async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
+        assert_eq!(outcome, Outcome::Processed(()));
+    }
+    let expected = [
+        "d5312ed165126e55649ecb23ae1d48887544976efea46a48eb5d85a6eeb4d306",
+        "ce1cbb812c597f69e78064dbe0851e29726b25663e259826a2babdeedba20350",
+    ];
+    assert_eq!(db.run("SELECT lower(hex(fingerprint)) FROM processed_messages ORDER BY key").await, expected);
+}

@@ -4,10 +4,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
-use sqlx::Transaction;
 
-use crate::database::Database;
-use crate::deliver;
 use crate::error::Error;
 use crate::key::{self, KeyPart, MAX_KEY, MAX_SENDER};
 use crate::timestamp::{Number, Timestamp};
@@ -32,7 +29,7 @@ pub struct Claim {
     pub(crate) position: Option<Position>,
     /// Which item of a batch it is for.
     pub(crate) index: Option<usize>,
-    pub(crate) flaw: Option<Flaw>,
+    pub(crate) validation_error: Option<ValidationError>,
 }
 
 /// The place of a message in the order of its entity.
@@ -46,7 +43,7 @@ pub(crate) struct Position {
 /// Why a claim is refused before anything is done. It is told when the claim is used, so that making one is one
 /// expression.
 #[derive(Clone, Debug)]
-pub(crate) enum Flaw {
+pub(crate) enum ValidationError {
     /// The part that is absent, empty or blank.
     Missing(String),
     Consumer,
@@ -85,7 +82,7 @@ impl Claim {
     }
 
     fn checked(self) -> sqlx::Result<Self> {
-        self.flaw().map_or(Ok(self), |error| Err(error.into()))
+        self.validation_error().map_or(Ok(self), |error| Err(error.into()))
     }
 
     pub(crate) fn without_key(consumer: &'static str) -> Self {
@@ -100,7 +97,7 @@ impl Claim {
             occurred_at: None,
             position: None,
             index: None,
-            flaw: (!valid).then_some(Flaw::Consumer),
+            validation_error: (!valid).then_some(ValidationError::Consumer),
         }
     }
 
@@ -147,7 +144,7 @@ impl Claim {
     pub fn number(mut self, number: impl Number) -> Self {
         match (number.number(), &mut self.position) {
             (Some(number), Some(position)) => position.number = number,
-            _ => self.flaw = self.flaw.or(Some(Flaw::Number)),
+            _ => self.validation_error = self.validation_error.or(Some(ValidationError::Number)),
         }
         self
     }
@@ -174,9 +171,19 @@ impl Claim {
 
     fn filled(&mut self, template: &str, parts: &[Option<Cow<'_, str>>], limit: usize) -> String {
         key::fill(template, parts, limit).unwrap_or_else(|part| {
-            self.flaw.get_or_insert(Flaw::Missing(part.to_owned()));
+            self.validation_error.get_or_insert(ValidationError::Missing(part.to_owned()));
             String::new()
         })
+    }
+
+    /// Returns the fingerprint to store with this claim.
+    pub(crate) fn stored_fingerprint(&self) -> Option<&[u8]> {
+        self.fingerprint.as_deref()
+    }
+
+    /// Returns whether a stored fingerprint is known to belong to different content.
+    pub(crate) fn fingerprint_conflicts_with(&self, stored: &[u8]) -> bool {
+        self.fingerprint.as_ref().is_some_and(|fingerprint| key::contradicts(fingerprint, stored))
     }
 
     /// What makes two claims the same one.
@@ -196,34 +203,13 @@ impl Claim {
     }
 
     /// Why this claim is refused, if it is.
-    pub(crate) fn flaw(&self) -> Option<Error> {
+    pub(crate) fn validation_error(&self) -> Option<Error> {
         let consumer = self.consumer;
-        Some(match self.flaw.clone()? {
-            Flaw::Missing(part) => Error::MissingKey { consumer, part, index: self.index },
-            Flaw::Consumer => Error::InvalidConsumer { consumer },
-            Flaw::Number => Error::NumberTooLarge { consumer },
+        Some(match self.validation_error.clone()? {
+            ValidationError::Missing(part) => Error::MissingKey { consumer, part, index: self.index },
+            ValidationError::Consumer => Error::InvalidConsumer { consumer },
+            ValidationError::Number => Error::NumberTooLarge { consumer },
         })
-    }
-
-    /// Claims the message in a transaction of your own; `false` if it was claimed before. Do the work in the same
-    /// transaction, and commit to keep the claim.
-    ///
-    /// It looks at consumer, sender and key, and at nothing else. [`deliver`](crate::deliver()) also notices when the
-    /// transaction ends early. And MariaDB without a binary log shows a claim before it is on disk, so that a crash can
-    /// take it back: `deliver` waits for it.
-    ///
-    /// # Errors
-    ///
-    /// The database's, [`Error::InProgress`] and [`Error::NotMigrated`]. If another delivery has claimed the message
-    /// since your transaction began, some isolation levels answer with a conflict. Begin the transaction again: then it
-    /// is `false`.
-    pub async fn insert<DB: Database>(&self, transaction: &mut Transaction<'_, DB>) -> sqlx::Result<bool> {
-        let keyless = || Error::MissingKey { consumer: self.consumer, part: "key".to_owned(), index: None };
-        if let Some(error) = self.flaw().or_else(|| self.key.is_empty().then(keyless)) {
-            return Err(error.into());
-        }
-        let claimed = DB::claim(transaction, &[self], deliver::token()).await;
-        Ok(!claimed.map_err(|error| deliver::refusal::<DB>(error, self.consumer))?.is_empty())
     }
 
     /// A UUID for other services that is the same on every redelivery of this message. `purpose` tells the calls of one

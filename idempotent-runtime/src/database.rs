@@ -1,225 +1,89 @@
-//! What differs between databases: a few statements, and what their errors mean.
+//! The public `Database` trait, and the boxed entry points to the pipeline.
 
-use std::future::Future;
 use std::pin::Pin;
 
-use sqlx::{Connection as _, SqlSafeStr as _, Transaction};
+use sqlx::Pool;
+use tokio::time::Instant;
 
 use crate::claim::Claim;
-use crate::deliver::{Delivery, Running};
 use crate::outcome::Outcome;
+use crate::pipeline::attempt::{Miss, Next};
+use crate::pipeline::commit::Claimed;
+use crate::store::guard::ConnectionGuard;
+use crate::store::interface::Store;
+use crate::store::schema::Schema;
+use crate::store::snapshot::Snapshot;
 
-/// What an error of the database means for a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Failure {
-    /// Transactions were in each other's way, and this one was rolled back: the same again may succeed at once.
-    Conflict,
-    /// The wait for another transaction took too long, or a COMMIT did.
-    Busy,
-    /// A unique key refuses the row: the message was claimed before, if there is a claim on it.
-    Taken,
-    /// A table or a column is not there.
-    Missing,
-    /// The transaction of the claim is over, or can only be rolled back.
-    Over,
-    /// The database refuses, and has done nothing.
-    Refused,
-    /// There is no answer that says what was done.
-    Unknown,
-}
-
-/// Token, fingerprint and value of a claim.
-pub(crate) type Stored = (i64, Option<Vec<u8>>, Option<String>);
-
-/// In a box, a future is compiled with this crate, and not with each that has handlers.
-pub(crate) type Boxed<'f, T> = Pin<Box<dyn Future<Output = sqlx::Result<T>> + Send + 'f>>;
-
-/// The answer of a database, which can be awaited on any thread.
-pub trait Reply<T>: Future<Output = sqlx::Result<T>> + Send {}
-
-impl<T, F: Future<Output = sqlx::Result<T>> + Send> Reply<T> for F {}
-
-/// A database that keeps claims: [`sqlx::Postgres`], [`sqlx::MySql`] (also for MariaDB) and [`sqlx::Sqlite`].
+/// A database that can store claims: [`sqlx::Postgres`], [`sqlx::MySql`] (also for MariaDB) or [`sqlx::Sqlite`].
 ///
-/// Name it in handlers that are generic over the database. `Dialect` is for this crate alone.
+/// Use it as a bound in handlers that are generic over the database. The trait is sealed.
 #[diagnostic::on_unimplemented(
     message = "`idempotent-runtime` does not support `{Self}`",
     label = "not supported",
-    note = "turn on the feature of your database, `postgres`, `mysql` or `sqlite`, in `idempotent-runtime`"
+    note = "enable the `postgres`, `mysql` or `sqlite` feature of `idempotent-runtime`"
 )]
 pub trait Database: sqlx::Database + Dialect {}
 
-/// What this crate asks of a database.
+type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// The pipeline's steps for one database.
 ///
-/// A transaction that claims also opens a cursor (PostgreSQL) or a savepoint: the mark. It disappears with the
-/// transaction. The last request uses the mark first and then commits, so it fails if the transaction was lost, and
-/// commits nothing.
-pub trait Dialect: sqlx::Database {
-    /// 1 if both tables are there.
-    const EXISTS: &'static str;
-    /// Creates the tables, unless they are there.
-    const SCHEMA: &'static str;
-    /// Begins a transaction and leaves the mark.
-    const BEGIN: &'static str;
-    /// How the next two fail where the mark is gone.
-    const MARK_IS_GONE: Failure = Failure::Over;
-    /// Uses the mark and commits, in one request that fails where the mark is gone.
-    const COMMIT: &'static str;
-    /// Uses the mark and rolls back. If it fails, the handler may have committed.
-    const ROLL_BACK: &'static str;
-    /// Ends what a transaction may have left on its connection, and makes what it has seen of others last.
-    const CLEAN_UP: Option<&'static str> = None;
-    /// Ends what is left of a lost transaction, so that the next requests see what is committed.
-    const LOOK_AGAIN: &'static str;
-    /// Reads token, fingerprint and value of a claim, by consumer, sender and key.
-    const RECALL: &'static str =
-        "SELECT token, fingerprint, value FROM processed_messages WHERE consumer = $1 AND sender = $2 AND key = $3";
-    /// Stores the value of a claim.
-    const STORE: &'static str =
-        "UPDATE processed_messages SET value = $1 WHERE consumer = $2 AND sender = $3 AND key = $4";
-    /// Deletes a claim.
-    const FORGET: &'static str = "DELETE FROM processed_messages WHERE consumer = $1 AND sender = $2 AND key = $3";
-    /// Reads number and token of a position, by consumer, sender and entity.
-    const POSITION: &'static str =
-        "SELECT number, token FROM processed_messages_positions WHERE consumer = $1 AND sender = $2 AND entity = $3";
-    /// Microseconds since 1970.
-    const NOW: &'static str;
-    /// Deletes a batch of expired claims.
-    const PURGE: &'static str;
+/// Each method boxes the pipeline function of the same name. The implementations are not generic, so the steps are
+/// compiled once, in this crate, and not again in every crate that has handlers.
+pub trait Dialect: Store + Schema + Snapshot {
+    fn acquire(pool: &Pool<Self>) -> Boxed<'_, sqlx::Result<ConnectionGuard<Self>>>;
 
-    /// Lists the tables, each with a statement that reads a digest of its rows.
-    #[cfg(feature = "testing")]
-    const TABLES: &'static str;
+    fn try_claim<'c>(
+        guard: &'c mut ConnectionGuard<Self>,
+        claims: &'c [Claim],
+    ) -> Boxed<'c, Result<Claimed<'c, Self>, Miss>>;
 
-    /// [`Delivery::step`]
-    fn step<'d>(delivery: &'d mut Delivery<'_, Self>) -> Boxed<'d, Option<Running<'d, Self>>>;
+    fn finish(claimed: Claimed<'_, Self>, commit: bool) -> Boxed<'_, sqlx::Result<Vec<Outcome<()>>>>;
 
-    /// [`Running::end`]
-    fn finish(running: Running<'_, Self>, commit: bool) -> Boxed<'_, Vec<Outcome<()>>>;
-
-    /// Begins a transaction and claims a message in it, if it has a key. If it is a duplicate, the transaction is of no
-    /// more use.
-    fn begin_and_claim<'c>(
-        connection: &'c mut Self::Connection,
-        claims: &[&Claim],
-        token: i64,
-    ) -> impl Reply<(Transaction<'c, Self>, Vec<i64>)> {
-        begin_and_claim(connection, claims, token)
-    }
-
-    /// Claims messages in an open transaction, and waits for others that hold a claim, though not for ever. The rows
-    /// get the tokens `token`, `token + 1` and so on; those of the rows that are new come back.
-    fn claim(connection: &mut Self::Connection, claims: &[&Claim], token: i64) -> impl Reply<Vec<i64>>;
-
-    /// Moves the entity of a message on to its number; `false` if it is there already. It waits as
-    /// [`claim`](Self::claim) does.
-    fn advance(connection: &mut Self::Connection, claim: &Claim, token: i64) -> impl Reply<bool>;
-
-    fn recall(connection: &mut Self::Connection, claim: &Claim) -> impl Reply<Option<Stored>>;
-
-    fn store(connection: &mut Self::Connection, claim: &Claim, value: &str) -> impl Reply<()>;
-
-    fn forget(connection: &mut Self::Connection, claim: &Claim) -> impl Reply<()>;
-
-    /// Number and token of a position, by consumer, sender and entity.
-    fn position(connection: &mut Self::Connection, place: [&str; 3]) -> impl Reply<Option<(i64, i64)>>;
-
-    /// Asks for a number, such as [`NOW`](Self::NOW).
-    fn number(connection: &mut Self::Connection, sql: &'static str) -> impl Reply<i64>;
-
-    /// Sends statements in one request, and says how many rows they changed.
-    fn request(connection: &mut Self::Connection, sql: &'static str) -> impl Reply<u64>;
-
-    /// The first and the last column of all rows, as text.
-    #[cfg(feature = "testing")]
-    fn texts(connection: &mut Self::Connection, sql: String) -> impl Reply<Vec<(String, String)>>;
-
-    /// Sends one of the constants that end something. The last row of its reply says `idempotent_claim`: if the handler
-    /// dropped a query or a ping half way, sqlx may read the reply to an earlier request instead.
-    fn end(connection: &mut Self::Connection, sql: &'static str) -> impl Reply<()>;
-
-    /// Waits until the connection of a dropped delivery has ended what was under way; whether it can go back to the
-    /// pool.
-    fn recover(connection: &mut Self::Connection) -> impl Future<Output = bool> + Send;
-
-    fn failure(error: &sqlx::Error) -> Failure;
+    fn resolve<'a>(
+        pool: &'a Pool<Self>,
+        guard: ConnectionGuard<Self>,
+        claims: &'a [Claim],
+        miss: Miss,
+        start: Instant,
+    ) -> Boxed<'a, sqlx::Result<Next>>;
 }
 
-/// Begins, and claims with a request of its own.
-pub(crate) async fn begin_and_claim<'c, DB: Dialect>(
-    connection: &'c mut DB::Connection,
-    claims: &[&Claim],
-    token: i64,
-) -> sqlx::Result<(Transaction<'c, DB>, Vec<i64>)> {
-    let mut transaction = connection.begin_with(DB::BEGIN.into_sql_str()).await?;
-    let mut claimed = vec![];
-    // SQLite binds 32,766 values in a statement at most, and MySQL may be set to take 1 MiB.
-    for (claims, token) in claims.chunks(1000).zip((token..).step_by(1000)) {
-        claimed.extend(DB::claim(&mut transaction, claims, token).await?);
-    }
-    Ok((transaction, claimed))
-}
+macro_rules! impl_database {
+    ($feature:literal, $database:ty) => {
+        #[cfg(feature = $feature)]
+        impl Database for $database {}
 
-/// The functions that run the statements above. sqlx's traits would ask for ten bounds to write them once for all
-/// databases.
-#[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
-macro_rules! run_statements {
-    ($connection:ty) => {
-        fn step<'d>(delivery: &'d mut Delivery<'_, Self>) -> Boxed<'d, Option<Running<'d, Self>>> {
-            Box::pin(delivery.step())
-        }
-
-        fn finish(running: Running<'_, Self>, commit: bool) -> Boxed<'_, Vec<Outcome<()>>> {
-            Box::pin(running.end(commit))
-        }
-
-        async fn recall(connection: &mut $connection, claim: &Claim) -> sqlx::Result<Option<Stored>> {
-            let query = sqlx::query_as(Self::RECALL).bind(claim.consumer).bind(&claim.sender).bind(&claim.key);
-            query.fetch_optional(connection).await
-        }
-
-        async fn store(connection: &mut $connection, claim: &Claim, value: &str) -> sqlx::Result<()> {
-            let query = sqlx::query(Self::STORE).bind(value).bind(claim.consumer).bind(&claim.sender).bind(&claim.key);
-            query.execute(connection).await.map(drop)
-        }
-
-        async fn forget(connection: &mut $connection, claim: &Claim) -> sqlx::Result<()> {
-            let query = sqlx::query(Self::FORGET).bind(claim.consumer).bind(&claim.sender).bind(&claim.key);
-            query.execute(connection).await.map(drop)
-        }
-
-        async fn position(connection: &mut $connection, place: [&str; 3]) -> sqlx::Result<Option<(i64, i64)>> {
-            let [consumer, sender, entity] = place;
-            let query = sqlx::query_as(Self::POSITION).bind(consumer).bind(sender).bind(entity);
-            query.fetch_optional(connection).await
-        }
-
-        async fn number(connection: &mut $connection, sql: &'static str) -> sqlx::Result<i64> {
-            sqlx::query_scalar(sql).fetch_one(connection).await
-        }
-
-        async fn request(connection: &mut $connection, sql: &'static str) -> sqlx::Result<u64> {
-            Ok(sqlx::raw_sql(sql).execute(connection).await?.rows_affected())
-        }
-
-        async fn end(connection: &mut $connection, sql: &'static str) -> sqlx::Result<()> {
-            use sqlx::Row as _;
-
-            let rows = sqlx::raw_sql(sql).fetch_all(connection).await?;
-            match rows.last().map(|row| row.try_get::<&str, _>(0)) {
-                Some(Ok("idempotent_claim")) => Ok(()),
-                _ => Err(sqlx::Error::Protocol("the reply belongs to an earlier request".to_owned())),
+        #[cfg(feature = $feature)]
+        impl Dialect for $database {
+            fn acquire(pool: &Pool<Self>) -> Boxed<'_, sqlx::Result<ConnectionGuard<Self>>> {
+                Box::pin(ConnectionGuard::acquire(pool))
             }
-        }
 
-        #[cfg(feature = "testing")]
-        async fn texts(connection: &mut $connection, sql: String) -> sqlx::Result<Vec<(String, String)>> {
-            use sqlx::Row as _;
+            fn try_claim<'c>(
+                guard: &'c mut ConnectionGuard<Self>,
+                claims: &'c [Claim],
+            ) -> Boxed<'c, Result<Claimed<'c, Self>, Miss>> {
+                Box::pin(crate::pipeline::attempt::try_claim(guard, claims))
+            }
 
-            let rows = sqlx::raw_sql(sqlx::AssertSqlSafe(sql)).fetch_all(connection).await?;
-            rows.iter().map(|row| Ok((row.try_get_unchecked(0)?, row.try_get_unchecked(row.len() - 1)?))).collect()
+            fn finish(claimed: Claimed<'_, Self>, commit: bool) -> Boxed<'_, sqlx::Result<Vec<Outcome<()>>>> {
+                Box::pin(claimed.end(commit))
+            }
+
+            fn resolve<'a>(
+                pool: &'a Pool<Self>,
+                guard: ConnectionGuard<Self>,
+                claims: &'a [Claim],
+                miss: Miss,
+                start: Instant,
+            ) -> Boxed<'a, sqlx::Result<Next>> {
+                Box::pin(crate::pipeline::attempt::resolve(pool, guard, claims, miss, start))
+            }
         }
     };
 }
-#[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
-pub(crate) use run_statements;
+
+impl_database!("postgres", sqlx::Postgres);
+impl_database!("mysql", sqlx::MySql);
+impl_database!("sqlite", sqlx::Sqlite);

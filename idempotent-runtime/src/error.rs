@@ -127,76 +127,14 @@ impl Error {
 }
 
 /// The error and its sources, the outermost first.
-fn causes<'e>(error: &'e (dyn StdError + 'static)) -> impl Iterator<Item = &'e (dyn StdError + 'static)> {
+pub(crate) fn causes<'e>(error: &'e (dyn StdError + 'static)) -> impl Iterator<Item = &'e (dyn StdError + 'static)> {
     std::iter::successors(Some(error), |error: &&'e (dyn StdError + 'static)| (*error).source())
 }
 
 /// The database's error, in `sqlx::Error` or in the box that is the source of one.
-fn database_error<'e>(error: &'e (dyn StdError + 'static)) -> Option<&'e dyn DatabaseError> {
+pub(crate) fn database_error<'e>(error: &'e (dyn StdError + 'static)) -> Option<&'e dyn DatabaseError> {
     let boxed = error.downcast_ref::<Box<dyn DatabaseError>>().map(|error| &**error);
     boxed.or_else(|| error.downcast_ref::<sqlx::Error>()?.as_database_error())
-}
-
-/// What to do with a message whose delivery ended in an error.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Disposition {
-    /// Deliver it again, after a pause: the same may succeed.
-    Retry,
-    /// Put it aside for a person: the same would fail again.
-    DeadLetter,
-}
-
-impl Disposition {
-    /// Decides by the error and its sources.
-    ///
-    /// A dead letter is what the message itself is to blame for: this library's [`MissingKey`](Error::MissingKey),
-    /// [`Expired`](Error::Expired), [`FingerprintMismatch`](Error::FingerprintMismatch) and the like, values that cannot be
-    /// encoded, decoded or stored, and rows that a unique key or a CHECK refuses. Everything else is retried: what the
-    /// database or the network is to blame for, `RowNotFound` and foreign keys, since the row may come later, and errors
-    /// of your own.
-    ///
-    /// `#[error(transparent)]` of `thiserror` hides a `sqlx::Error` from `source`, and with it what could not be decoded.
-    /// Give the variant a text of its own.
-    #[must_use]
-    pub fn of(error: &(dyn StdError + 'static)) -> Self {
-        let hopeless = match Error::find(error) {
-            Some(own) => matches!(
-                own,
-                Error::MissingKey { .. }
-                    | Error::Expired { .. }
-                    | Error::FingerprintMismatch { .. }
-                    | Error::TransactionLost { claim_kept: true, .. }
-                    | Error::NumberTooLarge { .. }
-                    | Error::ValueTooLarge { .. }
-            ),
-            None => causes(error).any(|cause| {
-                use sqlx::Error::{ColumnDecode, Decode, Encode};
-                matches!(cause.downcast_ref(), Some(ColumnDecode { .. } | Decode(_) | Encode(_)))
-                    || database_error(cause).is_some_and(is_about_data)
-            }),
-        };
-        if hopeless { Self::DeadLetter } else { Self::Retry }
-    }
-}
-
-/// Whether the database refuses a value for what it is. A foreign key is another matter: the message that has to come
-/// first may be late.
-fn is_about_data(error: &dyn DatabaseError) -> bool {
-    // MySQL's own codes where SQLSTATE does not say so: too large, truncated, incorrect, refused by a CHECK.
-    #[cfg(feature = "mysql")]
-    if matches!(crate::mysql::number(error), Some(1153 | 1265 | 1366 | 3819 | 4025)) {
-        return true;
-    }
-    let code = error.code().unwrap_or_default();
-    let refused = if code.len() == 5 {
-        // SQLSTATE: data exception, integrity constraint violation, limit exceeded.
-        ["22", "23", "54"].iter().any(|class| code.starts_with(class))
-    } else {
-        // SQLite's own codes: too big, constraint, mismatch.
-        code.parse::<u32>().is_ok_and(|code| matches!(code & 0xFF, 18..=20))
-    };
-    // What ON DELETE RESTRICT says on PostgreSQL from 18 on, and on SQLite, where triggers of the application say it too.
-    refused && !error.is_foreign_key_violation() && !["23001", "1811"].contains(&&*code)
 }
 
 impl DatabaseError for Error {

@@ -55,112 +55,40 @@
 // docs.rs says of each item which feature it needs.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+#[doc(hidden)]
+#[path = "private.rs"]
+pub mod __private;
+mod api;
 mod catalog;
-mod checkout;
 mod claim;
 mod database;
-mod deliver;
+mod disposition;
 mod error;
 pub mod guide;
 mod key;
-#[cfg(feature = "mysql")]
-mod mysql;
-mod observe;
 mod outcome;
-#[cfg(feature = "postgres")]
-mod postgres;
-mod purge;
-#[cfg(feature = "replay")]
-mod replay;
-mod sequence;
-#[cfg(feature = "sqlite")]
-mod sqlite;
-mod tables;
+mod pipeline;
+mod store;
+mod telemetry;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod timestamp;
 
+pub use api::deliver::{deliver, deliver_each};
+pub use api::migrate::*;
+pub use api::position::position;
+pub use api::purge::{purge, purge_every};
+#[cfg(feature = "replay")]
+pub use api::replay::replay;
 pub use catalog::{Catalog, catalog};
 pub use claim::Claim;
 pub use database::Database;
-pub use deliver::{deliver, deliver_each};
-pub use error::{Disposition, Error};
+pub use disposition::Disposition;
+pub use error::Error;
 pub use idempotent_macros::{KeyPart, idempotent};
 pub use key::KeyPart;
 pub use outcome::{Batch, Outcome};
-pub use purge::{purge, purge_every};
-#[cfg(feature = "replay")]
-pub use replay::replay;
-pub use tables::{migrate, position};
 pub use timestamp::{Timestamp, UnixMillis, UnixSeconds};
-
-/// What the expansion of `#[idempotent]` names.
-#[doc(hidden)]
-pub mod __private {
-    pub use std::borrow::Cow;
-
-    pub use crate::__handler as handler;
-    pub use linkme;
-    #[cfg(feature = "mysql")]
-    pub use sqlx::MySqlPool;
-    #[cfg(feature = "postgres")]
-    pub use sqlx::PgPool;
-    #[cfg(feature = "sqlite")]
-    pub use sqlx::SqlitePool;
-    use sqlx::Transaction;
-    pub use sqlx::{Pool, Result};
-
-    pub use crate::catalog::{HANDLERS, Handler};
-    use crate::claim::Claim;
-    use crate::database::Database;
-    pub use crate::deliver::{delivered, new_ones, process};
-    pub use crate::observe::delivered_each;
-    pub use crate::timestamp::Number;
-
-    /// Looks through an alias of `Result`.
-    #[diagnostic::on_unimplemented(
-        message = "a handler returns a `Result`, not `{Self}`",
-        label = "expected `Result<T, E>` or an alias of it"
-    )]
-    pub trait HandlerResult {
-        type Ok;
-        type Err;
-    }
-
-    impl<T, E> HandlerResult for Result<T, E> {
-        type Ok = T;
-        type Err = E;
-    }
-
-    /// What a handler may take: a transaction, or the connection in it.
-    #[diagnostic::on_unimplemented(
-        message = "`{Self}` is no transaction of sqlx",
-        label = "expected a type like `PgTransaction<'_>`, or an alias of one"
-    )]
-    pub trait Tx {
-        type Pool;
-    }
-
-    impl<DB: Database> Tx for Transaction<'_, DB> {
-        type Pool = Pool<DB>;
-    }
-
-    macro_rules! connections {
-        ($($feature:literal $database:ident $connection:ident)*) => {$(
-            #[cfg(feature = $feature)]
-            impl Tx for sqlx::$connection {
-                type Pool = Pool<sqlx::$database>;
-            }
-        )*};
-    }
-    connections!("postgres" Postgres PgConnection "mysql" MySql MySqlConnection "sqlite" Sqlite SqliteConnection);
-
-    /// The claims on the messages of a batch.
-    pub fn claims<M>(messages: &[M], claim: impl Fn(&M) -> Claim) -> Vec<Claim> {
-        let numbered = messages.iter().enumerate();
-        numbered.map(|(index, message)| Claim { index: Some(index), ..claim(message) }).collect()
-    }
-}
 
 /// Compiles what the README shows.
 #[cfg(all(doctest, feature = "postgres"))]

@@ -10,8 +10,8 @@ use futures_util::future::join_all;
 use sqlx::Pool;
 
 use crate::database::Database;
-use crate::deliver;
 use crate::outcome::Outcome;
+use crate::store::token::random_token;
 
 /// Delivers messages as an unkind queue does, and says in a sentence what is wrong with their handler.
 ///
@@ -64,7 +64,7 @@ where
 {
     let wrong = |what: String| Err(sqlx::Error::InvalidArgument(what));
     // Small enough for a number of JSON.
-    let number = deliver::token().unsigned_abs() >> 10;
+    let number = random_token().unsigned_abs() >> 10;
 
     match deliver(number).await {
         Ok(Outcome::Processed(_)) => {}

@@ -5,12 +5,14 @@ use std::fmt::Write as _;
 use serde::{Serialize, de::DeserializeOwned};
 use sqlx::{Pool, Transaction};
 
+use super::process::process;
 use crate::claim::Claim;
-use crate::database::{Database, Failure};
-use crate::deliver;
+use crate::database::Database;
 use crate::error::Error;
-use crate::observe;
 use crate::outcome::{Batch, Outcome};
+use crate::store::guard::read;
+use crate::store::interface::Failure;
+use crate::telemetry;
 
 /// The largest value that is stored, in bytes of JSON.
 const MAX_REPLAY: usize = 1 << 20;
@@ -38,20 +40,23 @@ where
         let value = handler(tx).await?;
         let json = to_json(&value)?;
         match DB::store(tx, claim, &json).await {
-            Err(error) if DB::failure(&error) != Failure::Over => Err(error.into()),
+            Err(error) if DB::classify(&error) != Failure::TransactionAborted => Err(error.into()),
             // If the transaction is over, its last request says so, and why.
             _ => Ok(value),
         }
     };
-    let result = match deliver::process(pool, std::slice::from_ref(claim), storing).await.map(Batch::one) {
+    let result = match process(pool, std::slice::from_ref(claim), storing).await.map(Batch::one) {
         Ok(Outcome::Duplicate) => replayed(pool, claim).await.map_err(E::from),
         other => other,
     };
-    observe::delivered(claim, result)
+    telemetry::delivered(claim, result)
 }
 
 async fn replayed<DB: Database, T: DeserializeOwned>(pool: &Pool<DB>, claim: &Claim) -> sqlx::Result<Outcome<T>> {
-    let Some((_, _, Some(json))) = deliver::stored(pool, claim).await? else { return Ok(Outcome::Duplicate) };
+    let Some((_, _, Some(json))) = read(pool, async |connection| DB::fetch_claim(connection, claim).await).await?
+    else {
+        return Ok(Outcome::Duplicate);
+    };
     Ok(serde_json::from_str(&json).map_or_else(
         |error| {
             tracing::warn!(claim.consumer, claim.key, %error, "the stored value has another type");

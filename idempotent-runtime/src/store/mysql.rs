@@ -1,4 +1,4 @@
-//! MySQL and MariaDB. The mark is a savepoint: COMMIT, ROLLBACK, DDL and a lost deadlock all end it.
+//! MySQL and MariaDB. The sentinel is a savepoint: COMMIT, ROLLBACK, DDL and a lost deadlock all end it.
 
 use std::collections::HashSet;
 
@@ -6,11 +6,9 @@ use sqlx::error::DatabaseError;
 use sqlx::mysql::{MySqlConnection, MySqlDatabaseError};
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, FromRow, MySql, MySqlTransaction, Row as _};
 
+use super::interface::{self, Failure, Store, StoredClaim, run_statements};
 use crate::claim::{Claim, Position};
-use crate::database::{self, Boxed, Database, Dialect, Failure, Stored, run_statements};
-use crate::deliver::{Delivery, Running};
 use crate::key::hexadecimal;
-use crate::outcome::Outcome;
 
 /// Makes the INSERTs of a request wait at most five seconds for each row that others hold. MariaDB limits single statements.
 /// MySQL has to set and to restore: it alone reads comments that begin with `!50700`, and MariaDB those with `M!`.
@@ -18,12 +16,7 @@ const LIMIT: &str = "/*!50700 , @idempotent_wait = @@innodb_lock_wait_timeout, i
 const UNLIMIT: &str = "/*!50700 SET innodb_lock_wait_timeout = coalesce(@idempotent_wait, @@innodb_lock_wait_timeout), \
     @idempotent_wait = NULL */";
 
-impl Database for MySql {}
-
-impl Dialect for MySql {
-    const EXISTS: &str = "SELECT count(*) DIV 2 FROM information_schema.tables \
-        WHERE table_schema = database() AND table_name IN ('processed_messages', 'processed_messages_positions')";
-    const SCHEMA: &str = include_str!("mysql.sql");
+impl Store for MySql {
     // A deadlock ends the transaction. With autocommit on, each later statement of the handler would be committed at
     // once. The application's own setting is restored at the end.
     const BEGIN: &str = "SET @idempotent_autocommit = @@autocommit, autocommit = 0; BEGIN; SAVEPOINT idempotent_claim";
@@ -36,8 +29,8 @@ impl Dialect for MySql {
     // Without a binary log, InnoDB shows a commit to others before it is on disk. A commit of our own syncs all before it,
     // so that no crash takes back what a duplicate was told. Its row expires last, beyond the gaps that an operator locks who
     // deletes old ones.
-    const CLEAN_UP: Option<&str> = Some(Self::LOOK_AGAIN);
-    const LOOK_AGAIN: &str = "ROLLBACK; UNLOCK TABLES; \
+    const CLEAN_UP: Option<&str> = Some(Self::RESET_TRANSACTION);
+    const RESET_TRANSACTION: &str = "ROLLBACK; UNLOCK TABLES; \
         /*M!100100 SET STATEMENT innodb_lock_wait_timeout = 5 FOR */ INSERT \
         INTO processed_messages (consumer, sender, `key`, processed_at, expires_at, token) \
         VALUES ('idempotent', 'sync', connection_id(), UTC_TIMESTAMP(6), '9999-12-31', 0); \
@@ -46,11 +39,11 @@ impl Dialect for MySql {
         COMMIT; SET autocommit = coalesce(@idempotent_autocommit, 1); SELECT _ascii'idempotent_claim'; \
         /*!50700 SET innodb_lock_wait_timeout = coalesce(@idempotent_wait, @@innodb_lock_wait_timeout), \
         @idempotent_wait = NULL */";
-    const RECALL: &str = "SELECT token, fingerprint, value FROM processed_messages FORCE INDEX (PRIMARY) \
+    const FETCH_CLAIM: &str = "SELECT token, fingerprint, value FROM processed_messages FORCE INDEX (PRIMARY) \
         WHERE consumer = CONVERT(? USING ascii) AND sender = CONVERT(? USING ascii) AND `key` = CONVERT(? USING ascii)";
     const STORE: &str = "UPDATE processed_messages SET value = ? \
         WHERE consumer = CONVERT(? USING ascii) AND sender = CONVERT(? USING ascii) AND `key` = CONVERT(? USING ascii)";
-    const FORGET: &str = "DELETE FROM processed_messages \
+    const DELETE_CLAIM: &str = "DELETE FROM processed_messages \
         WHERE consumer = CONVERT(? USING ascii) AND sender = CONVERT(? USING ascii) AND `key` = CONVERT(? USING ascii)";
     const POSITION: &str = "SELECT number, token FROM processed_messages_positions \
         WHERE consumer = CONVERT(? USING ascii) AND sender = CONVERT(? USING ascii) AND entity = CONVERT(? USING ascii)";
@@ -67,10 +60,6 @@ START TRANSACTION;
     ON claim.consumer = gone.consumer AND claim.sender = gone.sender AND claim.`key` = gone.`key`;
 COMMIT";
 
-    #[cfg(feature = "testing")]
-    const TABLES: &str = "SELECT table_name, concat('CHECKSUM TABLE `', table_name, '`') FROM information_schema.tables \
-        WHERE table_schema = database() AND table_type = 'BASE TABLE' ORDER BY 1";
-
     /// One message is begun and claimed in one request. A plain INSERT tells a duplicate by its error; INSERT IGNORE
     /// would hide others.
     ///
@@ -81,7 +70,7 @@ COMMIT";
         claims: &[&Claim],
         token: i64,
     ) -> sqlx::Result<(MySqlTransaction<'c>, Vec<i64>)> {
-        let [_] = claims else { return database::begin_and_claim(connection, claims, token).await };
+        let [_] = claims else { return interface::begin_and_claim(connection, claims, token).await };
         let sql = format!(
             "/*M!100100 BEGIN NOT ATOMIC */ SET @idempotent_autocommit = @@autocommit, autocommit = 0 {LIMIT}; \
              START TRANSACTION; SAVEPOINT idempotent_claim; \
@@ -145,13 +134,13 @@ COMMIT";
         false
     }
 
-    fn failure(error: &sqlx::Error) -> Failure {
+    fn classify(error: &sqlx::Error) -> Failure {
         match error.as_database_error().and_then(number) {
             Some(1213 | 1020) => Failure::Conflict, // deadlock, changed since it was read
             Some(1205) => Failure::Busy,            // lock wait timeout
-            Some(1062) => Failure::Taken,           // duplicate entry
-            Some(1146 | 1054 | 1176) => Failure::Missing, // no such table, no such column, no primary key
-            Some(1305) => Failure::Over,            // no such savepoint
+            Some(1062) => Failure::UniqueViolation, // duplicate entry
+            Some(1146 | 1054 | 1176) => Failure::MissingTable, // no such table, no such column, no primary key
+            Some(1305) => Failure::TransactionAborted, // no such savepoint
             _ => Failure::Unknown,
         }
     }
@@ -178,7 +167,7 @@ fn insert(claims: &[&Claim], token: i64) -> String {
     let rows = claims.iter().zip(token..).map(|(claim, token)| {
         let (place, retention) = (place(claim, &claim.key), claim.retention_micros());
         let fingerprint =
-            claim.fingerprint.as_ref().map_or("NULL".to_owned(), |bytes| format!("X'{}'", hexadecimal(bytes)));
+            claim.stored_fingerprint().map_or("NULL".to_owned(), |bytes| format!("X'{}'", hexadecimal(bytes)));
         format!(
             "({place}, UTC_TIMESTAMP(6), UTC_TIMESTAMP(6) + INTERVAL {retention} MICROSECOND, {token}, {fingerprint})"
         )

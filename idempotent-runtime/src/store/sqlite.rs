@@ -1,13 +1,11 @@
-//! SQLite. The mark is a savepoint. The transaction takes the write lock at once: one that reads first can fail with
+//! SQLite. The sentinel is a savepoint. The transaction takes the write lock at once: one that reads first can fail with
 //! `SQLITE_BUSY` when it writes, however long it waits.
 
 use sqlx::sqlite::SqliteConnection;
 use sqlx::{QueryBuilder, Sqlite};
 
+use super::interface::{Failure, Store, StoredClaim, run_statements};
 use crate::claim::Claim;
-use crate::database::{Boxed, Database, Dialect, Failure, Stored, run_statements};
-use crate::deliver::{Delivery, Running};
-use crate::outcome::Outcome;
 
 const ADVANCE: &str = "\
 INSERT INTO processed_messages_positions AS last (consumer, sender, entity, number, token) VALUES ($1, $2, $3, $4, $5)
@@ -15,20 +13,15 @@ ON CONFLICT (consumer, sender, entity) DO UPDATE
 SET number = excluded.number, token = excluded.token, updated_at = excluded.updated_at
 WHERE last.number < excluded.number";
 
-impl Database for Sqlite {}
-
-impl Dialect for Sqlite {
-    const EXISTS: &str = "SELECT count(*) / 2 FROM sqlite_schema \
-        WHERE name IN ('processed_messages', 'processed_messages_positions')";
-    const SCHEMA: &str = include_str!("sqlite.sql");
+impl Store for Sqlite {
     const BEGIN: &str = "BEGIN IMMEDIATE; SAVEPOINT idempotent_claim";
-    const MARK_IS_GONE: Failure = Failure::Missing;
+    const SENTINEL_MISSING: Failure = Failure::MissingTable;
     const COMMIT: &str = "RELEASE idempotent_claim; COMMIT; SELECT 'idempotent_claim'";
     const ROLL_BACK: &str = "RELEASE idempotent_claim; ROLLBACK; SELECT 'idempotent_claim'";
     // If sqlx's worker thread has died, a claim looks like a duplicate: no row comes back.
-    const CLEAN_UP: Option<&str> = Some(Self::LOOK_AGAIN);
+    const CLEAN_UP: Option<&str> = Some(Self::RESET_TRANSACTION);
     // Without a transaction, ROLLBACK would fail: the savepoint begins one.
-    const LOOK_AGAIN: &str = "SAVEPOINT idempotent_claim; ROLLBACK; SELECT 'idempotent_claim'";
+    const RESET_TRANSACTION: &str = "SAVEPOINT idempotent_claim; ROLLBACK; SELECT 'idempotent_claim'";
     const NOW: &str = "SELECT CAST(round((julianday('now') - 2440587.5) * 86400000) AS INTEGER) * 1000";
     const PURGE: &str = "\
 SAVEPOINT idempotent_claim;
@@ -37,12 +30,6 @@ DELETE FROM processed_messages WHERE rowid IN (
     SELECT rowid FROM processed_messages WHERE expires_at < strftime('%Y-%m-%d %H:%M:%f', 'now')
     ORDER BY expires_at LIMIT 50
 )";
-
-    #[cfg(feature = "testing")]
-    const TABLES: &str = "SELECT t.name, 'SELECT coalesce(group_concat(line, char(10)), '''') FROM (SELECT ' \
-        || group_concat('quote(\"' || c.name || '\")', '||') || ' AS line FROM \"' || t.name || '\" ORDER BY 1)' \
-        FROM sqlite_schema AS t, pragma_table_info(t.name) AS c WHERE t.type = 'table' AND t.name NOT LIKE 'sqlite_%' \
-        GROUP BY t.name ORDER BY 1";
 
     async fn claim(connection: &mut SqliteConnection, claims: &[&Claim], mut token: i64) -> sqlx::Result<Vec<i64>> {
         let (mut claimed, mut claims) = (vec![], claims);
@@ -54,7 +41,7 @@ DELETE FROM processed_messages WHERE rowid IN (
             );
             insert.push_values(rows, |mut row, claim| {
                 row.push_bind(claim.consumer).push_bind(&claim.sender).push_bind(&claim.key);
-                row.push_bind(token).push_bind(&claim.fingerprint);
+                row.push_bind(token).push_bind(claim.stored_fingerprint());
                 token += 1;
                 #[expect(clippy::cast_precision_loss, reason = "microseconds of a century fit")]
                 let seconds = claim.retention_micros() as f64 / 1e6;
@@ -79,15 +66,15 @@ DELETE FROM processed_messages WHERE rowid IN (
 
     /// sqlx's worker thread stops after the first statement that nobody waits for.
     async fn recover(connection: &mut SqliteConnection) -> bool {
-        Self::end(connection, Self::LOOK_AGAIN).await.is_ok()
+        Self::end(connection, Self::RESET_TRANSACTION).await.is_ok()
     }
 
-    fn failure(error: &sqlx::Error) -> Failure {
+    fn classify(error: &sqlx::Error) -> Failure {
         let Some(error) = error.as_database_error() else { return Failure::Unknown };
         match error.code().as_deref() {
             None => Failure::Unknown,
             // SQLITE_ERROR: of the statements here, only one whose savepoint or table is gone fails so.
-            Some("1") => Failure::Missing,
+            Some("1") => Failure::MissingTable,
             Some(_) => Failure::Refused,
         }
     }

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use crate::claim::Claim;
-use crate::database::Dialect;
 use crate::outcome::Outcome;
+use crate::store::interface::Store;
 
 /// Moves each entity on to the numbers of its new messages, and marks those that come too late.
-pub(crate) async fn keep_order<DB: Dialect>(
+pub(crate) async fn keep_order<DB: Store>(
     connection: &mut DB::Connection,
     claims: &[Claim],
     outcomes: &mut [Outcome<()>],
@@ -42,7 +42,7 @@ pub(crate) async fn keep_order<DB: Dialect>(
                 outcomes[next] = Outcome::Processed(());
                 waiting.insert(place(next));
             } else if claims.len() > 1 && !claim.key.is_empty() {
-                DB::forget(connection, claim).await?;
+                DB::delete_claim(connection, claim).await?;
             }
         }
         if let Some(last) = last.filter(|_| !is_written && waiting.first().is_none_or(|(next, _)| *next != entity)) {

@@ -1,13 +1,11 @@
-//! PostgreSQL. The mark is a cursor: it goes with its transaction, cannot be read in an aborted one, and costs no
+//! PostgreSQL. The sentinel is a cursor: it goes with its transaction, cannot be read in an aborted one, and costs no
 //! transaction id.
 
 use sqlx::postgres::{PgConnection, PgDatabaseError, PgSeverity};
 use sqlx::{Connection as _, PgTransaction, Postgres};
 
+use super::interface::{self, Failure, Store, StoredClaim, run_statements};
 use crate::claim::Claim;
-use crate::database::{self, Boxed, Database, Dialect, Failure, Stored, run_statements};
-use crate::deliver::{Delivery, Running};
-use crate::outcome::Outcome;
 
 /// Claims one message: cheaper than `CLAIM`, but if there is no new row, the limit stays until the transaction ends.
 const CLAIM_ONE: &str = "\
@@ -50,18 +48,13 @@ const ADVANCE: &str = limited!(
      WHERE last.number < excluded.number"
 );
 
-impl Database for Postgres {}
-
-impl Dialect for Postgres {
-    const EXISTS: &str =
-        "SELECT count(to_regclass('processed_messages')) * count(to_regclass('processed_messages_positions'))";
-    const SCHEMA: &str = include_str!("postgres.sql");
+impl Store for Postgres {
     const BEGIN: &str = "BEGIN; DECLARE idempotent_claim NO SCROLL CURSOR FOR SELECT 'idempotent_claim'";
     // After these, sqlx still believes in an open transaction, and sends ROLLBACK. The chained one gives it one to end;
     // otherwise the server would log a warning.
     const COMMIT: &str = "FETCH idempotent_claim; COMMIT AND CHAIN";
     const ROLL_BACK: &str = "FETCH idempotent_claim; ROLLBACK AND CHAIN";
-    const LOOK_AGAIN: &str = "ROLLBACK; BEGIN; SELECT 'idempotent_claim'";
+    const RESET_TRANSACTION: &str = "ROLLBACK; BEGIN; SELECT 'idempotent_claim'";
     const NOW: &str = "SELECT (extract(epoch FROM clock_timestamp()) * 1000000)::bigint";
     // READ COMMITTED, whatever the application's default: otherwise two purges fail on each other's rows. Deleting by
     // `ctid` saves a search by key for each row.
@@ -75,20 +68,15 @@ DELETE FROM processed_messages
 WHERE ctid = ANY (ARRAY(SELECT place FROM past)) AND (tableoid, ctid) IN (SELECT part, place FROM past);
 COMMIT";
 
-    #[cfg(feature = "testing")]
-    const TABLES: &str = "SELECT format('%I.%I', schemaname, tablename), \
-        format('SELECT coalesce(md5(string_agg(t::text, '' '' ORDER BY t::text)), '''') FROM %I.%I AS t', schemaname, tablename) \
-        FROM pg_tables WHERE schemaname NOT IN ('pg_catalog', 'information_schema') ORDER BY 1";
-
     async fn begin_and_claim<'c>(
         connection: &'c mut PgConnection,
         claims: &[&Claim],
         token: i64,
     ) -> sqlx::Result<(PgTransaction<'c>, Vec<i64>)> {
-        let [claim] = claims else { return database::begin_and_claim(connection, claims, token).await };
+        let [claim] = claims else { return interface::begin_and_claim(connection, claims, token).await };
         let mut transaction = connection.begin_with(Self::BEGIN).await?;
         let query = sqlx::query(CLAIM_ONE).bind(claim.consumer).bind(&claim.sender).bind(&claim.key);
-        let query = query.bind(claim.retention_micros()).bind(token).bind(&claim.fingerprint);
+        let query = query.bind(claim.retention_micros()).bind(token).bind(claim.stored_fingerprint());
         let is_new = query.execute(&mut *transaction).await?.rows_affected() == 1;
         Ok((transaction, if is_new { vec![token] } else { vec![] }))
     }
@@ -101,7 +89,7 @@ COMMIT";
             .bind(texts(|claim| &claim.key))
             .bind(claims.iter().map(|claim| claim.retention_micros()).collect::<Vec<_>>())
             .bind((token..).take(claims.len()).collect::<Vec<_>>())
-            .bind(claims.iter().map(|claim| claim.fingerprint.as_deref()).collect::<Vec<_>>());
+            .bind(claims.iter().map(|claim| claim.stored_fingerprint()).collect::<Vec<_>>());
         let (tokens, _): (Option<Vec<i64>>, String) = query.fetch_one(connection).await?;
         Ok(tokens.unwrap_or_default())
     }
@@ -122,15 +110,15 @@ COMMIT";
             && !connection.is_in_transaction()
     }
 
-    fn failure(error: &sqlx::Error) -> Failure {
+    fn classify(error: &sqlx::Error) -> Failure {
         let error = error.as_database_error().and_then(|error| error.try_downcast_ref::<PgDatabaseError>());
         let Some(error) = error.filter(|error| error.severity() == PgSeverity::Error) else { return Failure::Unknown };
         match error.code() {
-            "40001" | "40P01" => Failure::Conflict,             // serialization, deadlock
-            "55P03" | "57014" => Failure::Busy,                 // lock not available, statement_timeout
-            "42P01" | "42703" | "42P10" => Failure::Missing,    // no such table, no such column, no such unique key
-            "34000" | "25P01" | "25P02" => Failure::Over,       // no such cursor, no transaction, an aborted one
-            code if code.starts_with("57") => Failure::Unknown, // ended, perhaps after the COMMIT
+            "40001" | "40P01" => Failure::Conflict,               // serialization, deadlock
+            "55P03" | "57014" => Failure::Busy,                   // lock not available, statement_timeout
+            "42P01" | "42703" | "42P10" => Failure::MissingTable, // no such table, no such column, no such unique key
+            "34000" | "25P01" | "25P02" => Failure::TransactionAborted, // no such cursor, no transaction, an aborted one
+            code if code.starts_with("57") => Failure::Unknown,         // ended, perhaps after the COMMIT
             _ => Failure::Refused,
         }
     }

@@ -4,9 +4,10 @@ use std::time::{Duration, Instant};
 
 use sqlx::Pool;
 
-use crate::checkout::Checkout;
-use crate::database::{Database, Failure};
-use crate::tables::not_migrated;
+use crate::database::Database;
+use crate::pipeline::errors::map_table_error;
+use crate::store::guard::ConnectionGuard;
+use crate::store::interface::Failure;
 
 /// Deletes the claims that are past their retention, by the database's clock, and says how many.
 ///
@@ -18,16 +19,18 @@ use crate::tables::not_migrated;
 pub async fn purge<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<u64> {
     let mut purged = 0;
     loop {
-        let mut checkout = Checkout::new();
-        let connection = checkout.connection.insert(pool.acquire().await?);
+        let mut guard = ConnectionGuard::acquire(pool).await?;
         let start = Instant::now();
-        let batch = match DB::request(connection, DB::PURGE).await {
+        let batch = match DB::execute(guard.connection(), DB::PURGE).await {
             // Another node of a cluster has purged the same claims.
-            Err(error) if DB::failure(&error) == Failure::Conflict => None,
-            batch => Some(batch.map_err(not_migrated::<DB>)?),
+            Err(error) if DB::classify(&error) == Failure::Conflict => None,
+            batch => Some(batch.map_err(map_table_error::<DB>)?),
         };
-        checkout.is_orderly = batch.is_some();
-        drop(checkout);
+        if batch.is_some() {
+            guard.release();
+        } else {
+            drop(guard);
+        }
         if batch == Some(0) {
             return Ok(purged);
         }

@@ -1,0 +1,14 @@
+//! Database access: SQL, error codes and connection handling.
+
+pub(crate) mod guard;
+pub(crate) mod interface;
+#[cfg(feature = "mysql")]
+mod mysql;
+#[cfg(feature = "postgres")]
+mod postgres;
+pub(crate) mod schema;
+pub(crate) mod snapshot;
+#[cfg(feature = "sqlite")]
+mod sqlite;
+pub(crate) mod timeout;
+pub(crate) mod token;

@@ -1,0 +1,22 @@
+//! The timeouts of the library's own statements.
+
+use std::io;
+use std::time::Duration;
+
+/// How long an operation is retried after conflicts, or on connections that died in the pool.
+pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long the connection of a cancelled delivery may take to recover before it is closed. This is longer than a
+/// statement waits for a lock.
+pub(crate) const CLEANUP_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// How long the database may take to reply.
+const REPLY_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// Fails with an I/O error after [`REPLY_TIMEOUT`], so that a silently dead connection cannot block its caller forever.
+pub(crate) async fn with_timeout<T>(request: impl Future<Output = sqlx::Result<T>>) -> sqlx::Result<T> {
+    match tokio::time::timeout(REPLY_TIMEOUT, request).await {
+        Ok(reply) => reply,
+        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the database did not reply within a minute").into()),
+    }
+}

@@ -1,13 +1,14 @@
-//! Kills the primary of two PostgreSQL servers under load and promotes its standby, 50 times with synchronous
-//! replication and 50 times without. Prints what was lost, and fails if a promise broke.
+//! Kills a PostgreSQL primary under load and promotes its standby, 50 times with synchronous replication and 50 times
+//! without. Prints what was lost, and fails if a guarantee was violated.
 //!
 //! `cargo run -p tests --example failover [SEED]`
 //!
-//! The seed decides when the primary is killed. In half of the failovers, the standby is cut off up to 50 ms earlier, as
-//! by a slow network. The servers do not sync their files. That changes nothing here: a killed primary is not used
-//! again, and its standby never stops.
+//! The seed determines when the primary is killed. In half of the failovers, the standby is disconnected up to 50 ms
+//! earlier to simulate replication lag. The servers run without fsync, which does not affect the result: a killed
+//! primary's data is never read again, and the standby never stops.
 
 use std::env;
+use std::ops::AddAssign;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
@@ -19,27 +20,27 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 const FAILOVERS: usize = 50;
-/// In each failover. They come twice, at about the same time.
+/// Messages per failover. Each is delivered twice, at about the same time.
 const MESSAGES: i64 = 1000;
 
-const HEAD: &str = "
-| `synchronous_standby_names` | after | told `Processed`, and missing | messages without effect | effects doubled \
-| claim or effect alone |
+const TABLE_HEADER: &str = "
+| `synchronous_standby_names` | after | `Processed` but lost | messages without an effect | doubled effects \
+| unpaired claims or effects |
 |---|---|---|---|---|---|";
-/// The last four columns.
-const FIND: &str = "
-SELECT ARRAY[
-    (SELECT count(*) FROM unnest($1) AS told WHERE told NOT IN (SELECT delivery FROM effects)),
+
+const COUNT_ANOMALIES: &str = "
+SELECT
+    (SELECT count(*) FROM unnest($1) AS processed WHERE processed NOT IN (SELECT delivery FROM effects)),
     $2 - count(DISTINCT message),
     count(*) - count(DISTINCT message),
     (SELECT count(*) FROM processed_messages FULL JOIN effects ON key = message::text WHERE key IS NULL OR message IS NULL)
-] FROM effects";
+FROM effects";
 
 #[tokio::main]
 async fn main() -> sqlx::Result<()> {
-    let seed = env::args().nth(1).map_or_else(|| fastrand::u64(..), |seed| seed.parse().expect("a number"));
+    let seed = env::args().nth(1).map_or_else(|| fastrand::u64(..), |seed| seed.parse().expect("invalid seed"));
     let mut random = fastrand::Rng::with_seed(seed);
-    println!("Seed {seed}, {MESSAGES} messages in each failover\n{HEAD}");
+    println!("Seed {seed}, {MESSAGES} messages in each failover\n{TABLE_HEADER}");
     for standbys in ["*", ""] {
         let primary = Server::own_postgres().await;
         let pool = PgPool::connect(primary.url()).await?;
@@ -48,86 +49,116 @@ async fn main() -> sqlx::Result<()> {
         pool.execute(AssertSqlSafe(format!("ALTER SYSTEM SET synchronous_standby_names = '{standbys}'"))).await?;
         pool.execute("SELECT pg_reload_conf()").await?;
 
-        let mut servers = follow(primary).await;
-        let mut sums = [[0; 4]; 2];
+        let mut cluster = Cluster::with_new_standby(primary).await;
+        let mut after_failover = Anomalies::default();
+        let mut after_redelivery = Anomalies::default();
         for round in 1..=FAILOVERS {
             pool.execute("TRUNCATE effects, processed_messages").await?;
-            let told;
-            (servers, told) = fail_over(&pool, servers, &mut random).await?;
-            let lost = find(&pool, &told).await?;
-            let told = deliver_all(&pool, &Arc::default()).join_all().await.concat();
-            let left = find(&pool, &told).await?;
-            eprintln!("{round}: {lost:?}, {left:?}");
-            sums.iter_mut().flatten().zip(lost.into_iter().chain(left)).for_each(|(sum, found)| *sum += found);
+            let processed;
+            (cluster, processed) = fail_over(&pool, cluster, &mut random).await?;
+            after_failover += Anomalies::count(&pool, &processed).await?;
+            let processed = spawn_consumers(&pool, &Arc::default()).join_all().await.concat();
+            after_redelivery += Anomalies::count(&pool, &processed).await?;
+            eprintln!("after {round} failovers: {after_failover:?}");
         }
-        for (after, [missing, without, doubled, alone]) in
-            ["the failovers", "a redelivery of everything"].iter().zip(sums)
-        {
-            println!("| `'{standbys}'` | {after} | {missing} | {without} | {doubled} | {alone} |");
+        after_failover.print_row(standbys, "the failovers");
+        after_redelivery.print_row(standbys, "redelivering everything");
+
+        assert_eq!((after_failover.doubled, after_failover.unpaired), (0, 0));
+        assert_eq!(after_redelivery, Anomalies::default());
+        let lost = after_failover.lost + after_failover.without_effect;
+        if standbys.is_empty() {
+            assert_ne!(lost, 0, "no failover happened while the standby was behind");
+        } else {
+            assert_eq!(lost, 0, "synchronous replication lost a commit");
         }
-        let [[missing, without, kept @ ..], left] = sums;
-        assert_eq!((kept, left), ([0; 2], [0; 4]), "a promise broke");
-        assert_eq!(
-            missing + without == 0,
-            standbys == "*",
-            "only asynchronous commits may be lost, and some have to be"
-        );
     }
     Ok(())
 }
 
-async fn find(pool: &PgPool, told: &[i64]) -> sqlx::Result<Vec<i64>> {
-    sqlx::query_scalar(FIND).bind(told).bind(MESSAGES).fetch_one(pool).await
+/// Differences between what the consumers acknowledged and what the database holds.
+#[derive(Debug, Default, PartialEq)]
+struct Anomalies {
+    /// Deliveries that returned `Processed` and whose effect is gone.
+    lost: i64,
+    without_effect: i64,
+    doubled: i64,
+    /// Claims without an effect, and effects without a claim.
+    unpaired: i64,
 }
 
-/// A primary, its standby, and the network between them.
-type Servers = (Server, Server, Proxy);
+impl Anomalies {
+    async fn count(pool: &PgPool, processed: &[i64]) -> sqlx::Result<Self> {
+        let (lost, without_effect, doubled, unpaired) =
+            sqlx::query_as(COUNT_ANOMALIES).bind(processed).bind(MESSAGES).fetch_one(pool).await?;
+        Ok(Self { lost, without_effect, doubled, unpaired })
+    }
 
-async fn follow(primary: Server) -> Servers {
-    let network = Proxy::start(primary.url()).await;
-    let standby = Server::standby(network.url()).await;
-    (primary, standby, network)
+    fn print_row(&self, standbys: &str, phase: &str) {
+        let Self { lost, without_effect, doubled, unpaired } = self;
+        println!("| `'{standbys}'` | {phase} | {lost} | {without_effect} | {doubled} | {unpaired} |");
+    }
 }
 
-/// Kills the primary at a random moment of the load. Returns the new servers, and the deliveries that were told
+impl AddAssign for Anomalies {
+    fn add_assign(&mut self, other: Self) {
+        self.lost += other.lost;
+        self.without_effect += other.without_effect;
+        self.doubled += other.doubled;
+        self.unpaired += other.unpaired;
+    }
+}
+
+struct Cluster {
+    primary: Server,
+    standby: Server,
+    replication_link: Proxy,
+}
+
+impl Cluster {
+    async fn with_new_standby(primary: Server) -> Self {
+        let replication_link = Proxy::start(primary.url()).await;
+        let standby = Server::standby(replication_link.url()).await;
+        Self { primary, standby, replication_link }
+    }
+}
+
+/// Kills the primary at a random point in the load. Returns the new cluster and the deliveries that returned
 /// `Processed`.
-async fn fail_over(
-    pool: &PgPool,
-    (mut primary, standby, network): Servers,
-    random: &mut fastrand::Rng,
-) -> sqlx::Result<(Servers, Vec<i64>)> {
+async fn fail_over(pool: &PgPool, cluster: Cluster, random: &mut fastrand::Rng) -> sqlx::Result<(Cluster, Vec<i64>)> {
+    let Cluster { mut primary, standby, replication_link } = cluster;
     let next = Arc::default();
-    let consumers = deliver_all(pool, &next);
-    let moment = random.i64(MESSAGES / 10..MESSAGES * 2);
-    while next.load(Relaxed) < moment {
+    let consumers = spawn_consumers(pool, &next);
+    let kill_at = random.i64(MESSAGES / 10..MESSAGES * 2);
+    while next.load(Relaxed) < kill_at {
         sleep(Duration::from_millis(1)).await;
     }
     if random.bool() {
-        drop(network);
+        drop(replication_link);
         sleep(Duration::from_millis(random.u64(..50))).await;
     }
     primary.kill_server().await;
 
     PgConnection::connect(standby.url()).await?.execute("SELECT pg_promote()").await?;
     pool.set_connect_options(standby.url().parse()?);
-    // Until the next standby follows, synchronous commits wait.
-    let servers = follow(standby).await;
-    let told = consumers.join_all().await.concat();
-    // The end of a running server removes its shared memory.
+    // Synchronous commits block until the new standby is attached.
+    let cluster = Cluster::with_new_standby(standby).await;
+    let processed = consumers.join_all().await.concat();
+    // A killed server leaks its shared memory unless it is restarted and shut down.
     primary.restart().await;
-    Ok((servers, told))
+    Ok((cluster, processed))
 }
 
-/// Eight consumers, which return the deliveries that were told `Processed`.
-fn deliver_all(pool: &PgPool, next: &Arc<AtomicI64>) -> JoinSet<Vec<i64>> {
+/// Starts eight consumers. Each returns the numbers of its `Processed` deliveries.
+fn spawn_consumers(pool: &PgPool, next: &Arc<AtomicI64>) -> JoinSet<Vec<i64>> {
     let consumer = async |pool: PgPool, next: Arc<AtomicI64>| {
-        let mut told = vec![];
+        let mut processed = vec![];
         loop {
             let delivery = next.fetch_add(1, Relaxed);
             if delivery >= 2 * MESSAGES {
-                return told;
+                return processed;
             }
-            // What is not acknowledged is delivered again.
+            // Redeliver until the message is acknowledged.
             let outcome = loop {
                 match record(&pool, delivery / 2, delivery).await {
                     Ok(outcome) => break outcome,
@@ -135,7 +166,7 @@ fn deliver_all(pool: &PgPool, next: &Arc<AtomicI64>) -> JoinSet<Vec<i64>> {
                 }
             };
             if outcome.is_processed() {
-                told.push(delivery);
+                processed.push(delivery);
             }
         }
     };

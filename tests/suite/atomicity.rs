@@ -1,5 +1,5 @@
-//! G3: `Err`, a panic, a dropped future, `kill -9` and a lost connection leave neither claim nor effect if COMMIT had not been
-//! sent, and both or neither if it had. The pool stays healthy.
+//! An error, a panic, cancellation or `kill -9` leaves neither claim nor effect before COMMIT is sent, and both or
+//! neither afterwards. The pool stays usable.
 
 use std::future::pending;
 use std::time::Duration;
@@ -12,18 +12,18 @@ use tokio::task::JoinSet;
 use crate::suite::harness::{World, deliver_to, drop_after, parents_database, random, record};
 
 #[tokio::test]
-async fn a_failed_handler_leaves_nothing() {
+async fn handler_error_rolls_back() {
     let world = World::with(PoolOptions::new().max_connections(1)).await;
     let result = deliver_to(&world.pool, "m", async |tx| {
         record(tx, "m").await?;
         Err(sqlx::Error::RowNotFound)
     });
     assert!(matches!(result.await, Err(sqlx::Error::RowNotFound)));
-    assert_nothing_is_left(&world, "m").await;
+    assert_rolled_back(&world, "m").await;
 }
 
 #[tokio::test]
-async fn a_panic_leaves_nothing() {
+async fn handler_panic_rolls_back() {
     let world = World::with(PoolOptions::new().max_connections(1)).await;
     let pool = world.pool.clone();
     let delivery = tokio::spawn(async move {
@@ -34,30 +34,29 @@ async fn a_panic_leaves_nothing() {
         .await
     });
     assert!(delivery.await.unwrap_err().is_panic());
-    assert_nothing_is_left(&world, "m").await;
+    assert_rolled_back(&world, "m").await;
 }
 
-/// The pool is exhausted: it needs a connection for each delivery that runs inside another.
 #[tokio::test]
-async fn a_delivery_inside_a_handler_needs_a_connection_of_its_own() {
+async fn nested_delivery_times_out_on_a_single_connection_pool() {
     let options = PoolOptions::new().max_connections(1).acquire_timeout(Duration::from_secs(5));
     let world = World::with(options).await;
     let result = deliver_to(&world.pool, "m", async |_| world.deliver("inner").await.map(drop)).await;
     assert!(matches!(result, Err(sqlx::Error::PoolTimedOut)), "{result:?}");
-    assert_nothing_is_left(&world, "m").await;
+    assert_rolled_back(&world, "m").await;
 }
 
-async fn assert_nothing_is_left(world: &World, key: &str) {
+async fn assert_rolled_back(world: &World, key: &str) {
     world.assert_pool_is_healthy(key).await;
     assert_eq!((world.effects().await, world.claims().await), (0, 0));
     assert!(world.deliver(key).await.unwrap().is_processed());
 }
 
 #[tokio::test]
-async fn a_future_dropped_at_any_await_leaves_all_or_nothing() {
+async fn cancellation_at_any_await_is_atomic() {
     let world = World::with(PoolOptions::new().max_connections(1)).await;
     let (mut dropped, mut finished) = (0, 0);
-    // How many polls a delivery takes differs a little.
+    // The number of polls varies between deliveries, so continue past the first one that finishes.
     while finished < 20 {
         let key = format!("{dropped} {finished}");
         match drop_after(dropped + finished + 1, world.deliver(&key)).await {
@@ -71,9 +70,9 @@ async fn a_future_dropped_at_any_await_leaves_all_or_nothing() {
     assert_eq!(world.effects().await, world.claims().await);
 }
 
-/// Of 300 deliveries of 50 messages, some fail, some panic, and some are dropped.
+/// Makes 300 deliveries of 50 messages. Some fail, some panic and some are cancelled.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn random_histories_leave_one_effect_each() {
+async fn random_failures_leave_one_effect_per_message() {
     let mut random = random();
     let world = World::new().await;
     let mut deliveries = JoinSet::new();
@@ -102,9 +101,9 @@ async fn random_histories_leave_one_effect_each() {
     world.assert_pool_is_healthy("the end").await;
 }
 
-/// One message is committed and not yet acknowledged, and the handler of the next one runs.
+/// The process is killed after committing one message, while it is handling the next.
 #[tokio::test]
-async fn a_killed_process_leaves_all_or_nothing() {
+async fn killed_process_keeps_only_committed_messages() {
     if let Some(pool) = parents_database().await {
         deliver_to(&pool, "committed", async |tx| record(tx, "committed").await).await.unwrap();
         let running = deliver_to(&pool, "running", async |tx| {
@@ -115,9 +114,9 @@ async fn a_killed_process_leaves_all_or_nothing() {
         running.await.unwrap();
     }
     let world = World::new().await;
-    let mut process = world.process("suite::atomicity::a_killed_process_leaves_all_or_nothing");
+    let mut process = world.process("suite::atomicity::killed_process_keeps_only_committed_messages");
     let mut output = BufReader::new(process.stdout.take().unwrap()).lines();
-    while output.next_line().await.unwrap().expect("a handler that runs") != "running" {}
+    while output.next_line().await.unwrap().expect("the child exited before its handler ran") != "running" {}
     process.kill().await.unwrap();
     assert!(world.deliver("running").await.unwrap().is_processed());
     assert!(world.deliver("committed").await.unwrap().is_duplicate());

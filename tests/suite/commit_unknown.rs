@@ -1,4 +1,4 @@
-//! G4: a COMMIT whose reply was lost is `CommitUnknown`, and a redelivery settles it.
+//! A lost reply to COMMIT returns `CommitUnknown`, which a redelivery resolves.
 
 use idempotent_runtime::{Disposition, Error};
 use servers::{Cut, Proxy};
@@ -7,7 +7,7 @@ use sqlx::pool::PoolOptions;
 use crate::suite::harness::{World, deliver_to, record};
 
 #[tokio::test]
-async fn a_redelivery_settles_a_commit_whose_reply_was_lost() {
+async fn redelivery_resolves_a_lost_commit_reply() {
     let world = World::new().await;
     let proxy = Proxy::start(world.database.url()).await;
     let pool = PoolOptions::new().max_connections(1).connect(proxy.url()).await.unwrap();

@@ -1,4 +1,4 @@
-//! G7: a duplicate is acknowledged, logged at info and counted. Only a duplicate key means `Duplicate`.
+//! Duplicates are logged and counted, and no other failure is reported as `Duplicate`.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ async fn duplicates_are_logged_and_counted() {
     let world = World::new().await;
     let (recorder, log) = (DebuggingRecorder::new(), tempfile::NamedTempFile::new().unwrap());
     let _counting = metrics::set_default_local_recorder(&recorder);
-    // For the whole process: `tracing` remembers for all threads that one of them does not listen.
+    // The subscriber is global because `tracing` caches a call site's interest across threads.
     tracing_subscriber::fmt().with_ansi(false).with_writer(Arc::new(log.reopen().unwrap())).init();
     for _ in 0..3 {
         from_stripe(&world.pool, "evt_1").await.unwrap();
@@ -42,11 +42,11 @@ async fn duplicates_are_logged_and_counted() {
         let count = match value {
             DebugValue::Counter(count) => count,
             DebugValue::Histogram(times) => times.len() as u64,
-            DebugValue::Gauge(_) => panic!("nothing goes up and down"),
+            DebugValue::Gauge(_) => panic!("unexpected gauge"),
         };
         format!("{} {}: {count}", key.name(), labels.join(" "))
     });
-    // Every outcome is there from the start, with a zero.
+    // Counters for all outcomes are registered up front.
     let mut counted = counted.filter(|line| !line.ends_with(": 0")).collect::<Vec<_>>();
     counted.sort();
     assert_eq!(
@@ -60,7 +60,7 @@ async fn duplicates_are_logged_and_counted() {
             "idempotent_messages_total consumer=tests.from_stripe outcome=duplicate sender=stripe: 2",
             "idempotent_messages_total consumer=tests.from_stripe outcome=failed sender=stripe: 1",
             "idempotent_messages_total consumer=tests.from_stripe outcome=processed sender=stripe: 1",
-            // A tenant is no label: there may be too many.
+            // A dynamic sender is not a label, because its cardinality is unbounded.
             "idempotent_messages_total consumer=tests.from_tenants outcome=duplicate: 1",
             "idempotent_messages_total consumer=tests.from_tenants outcome=processed: 2",
         ]
@@ -77,12 +77,12 @@ async fn duplicates_are_logged_and_counted() {
 }
 
 #[tokio::test]
-async fn a_table_of_another_shape_is_not_migrated() {
+async fn missing_or_incompatible_table_returns_not_migrated() {
     const CHANGES: [&str; 3] = [
         "DROP TABLE processed_messages",
-        // Somebody else's.
+        // Another application's table.
         "DROP TABLE processed_messages; CREATE TABLE processed_messages (id varchar(100) PRIMARY KEY)",
-        // An older version's.
+        // An older schema.
         "ALTER TABLE processed_messages DROP COLUMN token",
     ];
     for change in CHANGES {
@@ -91,33 +91,33 @@ async fn a_table_of_another_shape_is_not_migrated() {
         world.run("DELETE FROM processed_messages").await;
         world.run(change).await;
         for key in ["before", "new"] {
-            let refused = world.deliver(key).await.expect_err(change);
-            assert!(matches!(Error::find(&refused), Some(Error::NotMigrated { .. })), "{change}: {refused}");
+            let error = world.deliver(key).await.expect_err(change);
+            assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{change}: {error}");
         }
         assert_eq!(world.effects().await, 1, "{change}");
     }
 }
 
 #[tokio::test]
-async fn every_function_says_that_tables_are_missing() {
+async fn every_function_reports_missing_tables() {
     let world = World::new().await;
     world.run("DROP TABLE processed_messages; DROP TABLE processed_messages_positions").await;
     let claim = Claim::in_sequence("tests", "m", 1).unwrap();
-    for refused in [
+    for result in [
         deliver(&world.pool, &claim, async |tx| record(tx, "m").await).await.map(drop),
         from_tenants(&world.pool, "t", vec![1, 2]).await.map(drop),
         purge(&world.pool).await.map(drop),
         position(&world.pool, "tests", "", "m").await.map(drop),
     ] {
-        let refused = refused.unwrap_err();
-        assert!(matches!(Error::find(&refused), Some(Error::NotMigrated { .. })), "{refused}");
+        let error = result.unwrap_err();
+        assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
     }
     migrate(&world.pool).await.unwrap();
     assert!(world.deliver("m").await.unwrap().is_processed());
 }
 
 #[tokio::test]
-async fn a_duplicate_key_of_the_application_is_its_error() {
+async fn unique_violation_in_the_handler_is_an_error() {
     let world = World::new().await;
     world.run("CREATE UNIQUE INDEX own ON effects (id)").await;
     for key in ["first", "second"] {
@@ -127,9 +127,9 @@ async fn a_duplicate_key_of_the_application_is_its_error() {
     assert_eq!((world.effects().await, world.claims().await), (1, 1));
 }
 
-/// An application may watch the table with an index or a trigger of its own.
+/// Applications can add their own indexes and triggers to the claims table.
 #[tokio::test]
-async fn a_duplicate_of_something_else_is_no_duplicate() {
+async fn violation_of_an_extra_unique_index_is_an_error() {
     let world = World::new().await;
     world.run(&format!("CREATE UNIQUE INDEX own ON processed_messages ({})", crate::KEY)).await;
     assert!(world.deliver("m").await.unwrap().is_processed());

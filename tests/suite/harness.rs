@@ -1,4 +1,4 @@
-//! A migrated database with a table of effects.
+//! Shared fixtures: a migrated database with an `effects` table, and helpers that deliver messages to it.
 
 use std::env;
 use std::future::poll_fn;
@@ -15,11 +15,11 @@ use crate::Db;
 
 pub(crate) type Tx<'c> = Transaction<'c, Db>;
 
-/// A database of one test's own.
+/// A database that belongs to a single test.
 pub(crate) struct World {
-    /// What the library works with.
+    /// The pool under test.
     pub(crate) pool: Pool<Db>,
-    /// Sees what is committed.
+    /// A separate connection, which sees only committed data.
     observer: Pool<Db>,
     pub(crate) database: servers::Database,
 }
@@ -39,22 +39,22 @@ impl World {
         world
     }
 
-    /// Runs statements beside the library.
+    /// Runs statements on the observer connection.
     pub(crate) async fn run(&self, sql: &str) {
         self.observer.execute(AssertSqlSafe(sql)).await.expect(sql);
     }
 
-    /// Asks for a number beside the library.
+    /// Fetches one integer on the observer connection.
     pub(crate) async fn number(&self, sql: &str) -> i64 {
         sqlx::query_scalar(AssertSqlSafe(sql)).persistent(false).fetch_one(&self.observer).await.expect(sql)
     }
 
-    /// How many effects are committed.
+    /// Counts the committed effects.
     pub(crate) async fn effects(&self) -> i64 {
         self.number("SELECT count(*) FROM effects").await
     }
 
-    /// How many claims are committed.
+    /// Counts the committed claims.
     pub(crate) async fn claims(&self) -> i64 {
         self.number("SELECT count(*) FROM processed_messages").await
     }
@@ -64,14 +64,14 @@ impl World {
         deliver_to(&self.pool, key, async |tx| record(tx, key).await).await
     }
 
-    /// Runs a test again, in a process of its own in which [`parents_database`] is this one.
+    /// Runs `test` in a child process, where [`parents_database`] connects to this database.
     pub(crate) fn process(&self, test: &str) -> Child {
         let mut command = Command::new(env::current_exe().unwrap());
         command.args(["--exact", test, "--nocapture"]).env("PARENTS_DATABASE", self.database.url());
         command.stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap()
     }
 
-    /// The next user of the pool finds the settings as they were, and what it does lasts.
+    /// Asserts that the pool's session settings are unchanged and that its writes commit.
     pub(crate) async fn assert_pool_is_healthy(&self, context: &str) {
         assert_eq!(settings(&self.pool).await, settings(&self.observer).await, "{context}");
         self.pool.execute("INSERT INTO effects VALUES ('next')").await.expect(context);
@@ -83,7 +83,7 @@ impl World {
     }
 }
 
-/// Options of a pool whose connections begin with a statement.
+/// Returns pool options that run `statement` on every new connection.
 pub(crate) fn beginning_with(statement: &'static str) -> PoolOptions<Db> {
     PoolOptions::new().max_connections(8).after_connect(
         move |connection: &mut <Db as sqlx::Database>::Connection, _| {
@@ -92,7 +92,7 @@ pub(crate) fn beginning_with(statement: &'static str) -> PoolOptions<Db> {
     )
 }
 
-/// What a statement of a handler does to its transaction.
+/// The state of the transaction after a handler's statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum After {
     Open,
@@ -100,18 +100,18 @@ pub(crate) enum After {
     Committed,
 }
 
-/// The pool of a process that [`World::process`] has started.
+/// Connects to the parent's database, if this process was started by [`World::process`].
 pub(crate) async fn parents_database() -> Option<Pool<Db>> {
     let url = env::var("PARENTS_DATABASE").ok()?;
     Some(PoolOptions::new().connect(&url).await.unwrap())
 }
 
-/// The settings that the library changes for a while.
+/// Reads the session settings that the library changes temporarily.
 pub(crate) async fn settings<'c>(executor: impl sqlx::Executor<'c, Database = Db>) -> String {
     sqlx::query_scalar(crate::SETTINGS).fetch_one(executor).await.unwrap()
 }
 
-/// The claim on a message of the consumer `tests`.
+/// Builds a claim for the consumer `tests`.
 pub(crate) fn claim(key: &str) -> Claim {
     Claim::new("tests", key).unwrap()
 }
@@ -124,20 +124,20 @@ where
     deliver(pool, &claim(key), handler).await
 }
 
-/// The effect of a handler.
+/// Inserts a row into `effects`.
 pub(crate) async fn record(tx: &mut Tx<'_>, id: &str) -> sqlx::Result<()> {
     let sql = format!("INSERT INTO effects VALUES ('{}')", id.replace('\'', "''"));
     tx.execute(AssertSqlSafe(sql)).await.map(drop)
 }
 
-/// Random choices. A failed test has printed the seed that repeats them.
+/// Returns a random generator and prints its seed. Set `SEED` to reproduce a failure.
 pub(crate) fn random() -> fastrand::Rng {
     let seed = env::var("SEED").map_or_else(|_| fastrand::u64(..), |seed| seed.parse().unwrap());
     eprintln!("SEED={seed}");
     fastrand::Rng::with_seed(seed)
 }
 
-/// Polls a future so many times, and drops it; `None` if it was not ready by then.
+/// Polls a future at most `polls` times, then drops it. Returns `None` if it did not finish.
 pub(crate) async fn drop_after<F: Future>(polls: usize, future: F) -> Option<F::Output> {
     let (mut future, mut left) = (pin!(future), polls);
     poll_fn(|context| {

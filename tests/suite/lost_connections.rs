@@ -1,4 +1,4 @@
-//! G3 where a connection is lost: neither claim nor effect stays if COMMIT had not been sent, and both or neither if it had.
+//! Claim and effect stay atomic when the connection is lost.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::Db;
 use crate::suite::harness::{World, claim, deliver_to, random, record};
 
 #[tokio::test]
-async fn a_killed_connection_leaves_nothing() {
+async fn killed_connection_rolls_back() {
     let world = World::with(PoolOptions::new().max_connections(1)).await;
     for ignored in [false, true] {
         let key = format!("ignored: {ignored}");
@@ -29,7 +29,7 @@ async fn a_killed_connection_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn connections_that_died_in_the_pool_cost_no_message() {
+async fn dead_pooled_connections_are_replaced() {
     let world = World::with(PoolOptions::new().max_connections(4).test_before_acquire(false)).await;
     let mut connections = vec![];
     for _ in 0..4 {
@@ -50,7 +50,7 @@ async fn connections_that_died_in_the_pool_cost_no_message() {
 }
 
 #[tokio::test]
-async fn a_cut_at_any_byte_leaves_all_or_nothing() {
+async fn disconnect_at_any_byte_is_atomic() {
     let mut random = random();
     let world = World::new().await;
     let proxy = Proxy::start(world.database.url()).await;
@@ -67,7 +67,7 @@ async fn a_cut_at_any_byte_leaves_all_or_nothing() {
 }
 
 #[tokio::test]
-async fn a_connection_that_dies_silently_holds_a_delivery_up_for_a_minute() {
+async fn unresponsive_connection_times_out_after_a_minute() {
     let world = World::new().await;
     let proxy = Proxy::start(world.database.url()).await;
     let pool = PoolOptions::new().max_connections(1).connect(proxy.url()).await.unwrap();
@@ -86,7 +86,7 @@ async fn a_connection_that_dies_silently_holds_a_delivery_up_for_a_minute() {
 }
 
 #[tokio::test]
-async fn deliveries_that_are_dropped_while_they_wait_do_not_use_up_the_servers_connections() {
+async fn cancelled_waits_do_not_leak_server_connections() {
     let world = World::with(PoolOptions::new().max_connections(4)).await;
     let others = PoolOptions::<Db>::new().max_connections(1).connect(world.database.url()).await.unwrap();
     let mut holder = others.begin().await.unwrap();
@@ -95,7 +95,7 @@ async fn deliveries_that_are_dropped_while_they_wait_do_not_use_up_the_servers_c
         let delivery = || timeout(Duration::from_millis(50), world.deliver("m"));
         let _ = tokio::join!(delivery(), delivery(), delivery(), delivery());
     }
-    // Those of the pool, the holder's, and the one that asks.
+    // Four pooled connections, the holder and the observer.
     assert!(world.number(crate::SESSIONS).await <= 6);
     holder.commit().await.unwrap();
     assert!(world.deliver("m").await.unwrap().is_duplicate());

@@ -1,4 +1,4 @@
-//! G1: one effect per consumer, sender and key within the retention, under any number of concurrent deliveries.
+//! Each consumer, sender and key has one effect, however many deliveries run concurrently.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use crate::suite::harness::{Tx, World, beginning_with, claim, deliver_to, parents_database, record, settings};
 
 #[tokio::test]
-async fn a_redelivery_is_a_duplicate() {
+async fn redelivery_is_a_duplicate() {
     let world = World::new().await;
     assert_eq!(world.deliver("m").await.unwrap(), Outcome::Processed(()));
     assert_eq!(world.deliver("m").await.unwrap(), Outcome::Duplicate);
@@ -19,28 +19,28 @@ async fn a_redelivery_is_a_duplicate() {
 }
 
 #[tokio::test]
-async fn of_many_concurrent_deliveries_one_runs() {
+async fn concurrent_deliveries_run_the_handler_once() {
     assert_one_runs(&World::new().await, 32, 0).await;
 }
 
 #[tokio::test]
-async fn when_the_first_of_three_handlers_fails_another_runs() {
+async fn waiting_delivery_runs_after_the_first_fails() {
     assert_one_runs(&World::new().await, 3, 1).await;
 }
 
 #[tokio::test]
-async fn when_64_handlers_fail_at_once_a_redelivery_runs() {
+async fn waiting_delivery_runs_after_64_failures() {
     assert_one_runs(&World::with(PoolOptions::new().max_connections(crate::WRITERS)).await, 65, 64).await;
 }
 
 #[tokio::test]
-async fn one_runs_in_every_isolation_level() {
+async fn every_isolation_level_gives_one_effect() {
     for level in crate::ISOLATION {
         assert_one_runs(&World::with(beginning_with(level)).await, 16, 1).await;
     }
 }
 
-/// Delivers one message so many times at once. The first handlers fail, until one is to succeed.
+/// Delivers one message concurrently. The first `failures` runs of the handler fail.
 async fn assert_one_runs(world: &World, deliveries: usize, failures: usize) {
     let runs = Arc::new(AtomicUsize::new(0));
     let mut tasks = JoinSet::new();
@@ -65,7 +65,7 @@ async fn assert_one_runs(world: &World, deliveries: usize, failures: usize) {
 }
 
 #[tokio::test]
-async fn of_two_processes_one_runs() {
+async fn two_processes_give_one_effect_per_message() {
     const MESSAGES: i64 = 50;
     if let Some(pool) = parents_database().await {
         for id in (0..MESSAGES).map(|id| id.to_string()) {
@@ -74,9 +74,9 @@ async fn of_two_processes_one_runs() {
         return;
     }
     let world = World::new().await;
-    // SQLite's processes work with a write-ahead log from here on.
+    // On SQLite, this switches the database to WAL mode.
     world.run(crate::ISOLATION[0]).await;
-    let mut processes = [(); 2].map(|()| world.process("suite::one_effect::of_two_processes_one_runs"));
+    let mut processes = [(); 2].map(|()| world.process("suite::one_effect::two_processes_give_one_effect_per_message"));
     for process in &mut processes {
         assert!(process.wait().await.unwrap().success());
     }
@@ -84,7 +84,7 @@ async fn of_two_processes_one_runs() {
 }
 
 #[tokio::test]
-async fn a_delivery_leaves_the_applications_settings_alone() {
+async fn delivery_preserves_session_settings() {
     let world = World::with(beginning_with(crate::SET_LIMIT).max_connections(1)).await;
     let before = settings(&world.pool).await;
     let settings_of = async |tx: &mut Tx<'_>| {
@@ -97,7 +97,7 @@ async fn a_delivery_leaves_the_applications_settings_alone() {
 }
 
 #[tokio::test]
-async fn consumers_and_senders_have_messages_of_their_own() {
+async fn keys_are_scoped_by_consumer_and_sender() {
     let world = World::new().await;
     let claims = [claim("m"), Claim::new("others", "m").unwrap(), claim("m").sender("a"), claim("m").sender("b")];
     for claim in claims {

@@ -1,4 +1,4 @@
-//! What only a Galera cluster can show: its nodes are all written to, and do not wait for each other's rows.
+//! Galera Cluster, where every node accepts writes and row locks are local to a node.
 
 use std::time::Duration;
 use std::{env, fs};
@@ -14,7 +14,7 @@ use crate::suite::harness::{Tx, World, claim, deliver_to, record};
 
 const MESSAGES: i64 = 3000;
 
-/// The test's database on each node.
+/// Returns one pool for each node.
 fn nodes(world: &World) -> Vec<MySqlPool> {
     let ports = env::var("IDEMPOTENT_TEST_GALERA").unwrap();
     let node = |port: &str| {
@@ -26,10 +26,10 @@ fn nodes(world: &World) -> Vec<MySqlPool> {
     ports.split(' ').map(node).collect()
 }
 
-/// G1. Each message is delivered to every node at once. Then a node is cut off from the others for a while, and at last killed.
+/// Runs three rounds: with a healthy cluster, with one node paused, and with that node killed.
 #[tokio::test]
-#[ignore = "takes the cluster of `tests/engines galera`"]
-async fn a_message_that_every_node_gets_has_one_effect() {
+#[ignore = "needs the cluster started by `tests/engines galera`"]
+async fn message_delivered_to_every_node_has_one_effect() {
     let world = World::new().await;
     let nodes = nodes(&world);
     let last = sqlx::query_scalar::<_, String>("SELECT @@pid_file").fetch_one(&nodes[2]).await.unwrap();
@@ -50,7 +50,7 @@ async fn a_message_that_every_node_gets_has_one_effect() {
                     let key = message.to_string();
                     while let Err(error) = deliver_to(&nodes[node], &key, async |tx| record(tx, &key).await).await {
                         assert_eq!(Disposition::of(&error), Disposition::Retry, "{error}");
-                        // After a conflict, the node is asked again. If it is gone, the next one is.
+                        // Retry a conflict on the same node, and a connection error on the next.
                         node = if error.as_database_error().is_some() { node } else { (node + 1) % 3 };
                     }
                 }
@@ -61,7 +61,7 @@ async fn a_message_that_every_node_gets_has_one_effect() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
             signal(name).await;
-            // After five seconds, the others go on without it.
+            // The cluster evicts an unresponsive node after five seconds.
             tokio::time::sleep(Duration::from_secs(10)).await;
         }
         clients.join_all().await;
@@ -70,10 +70,9 @@ async fn a_message_that_every_node_gets_has_one_effect() {
     }
 }
 
-/// G1 and G8. Two nodes get the same batches, and purge at the same time.
 #[tokio::test]
-#[ignore = "takes the cluster of `tests/engines galera`"]
-async fn batches_and_purges_on_two_nodes_get_along() {
+#[ignore = "needs the cluster started by `tests/engines galera`"]
+async fn concurrent_batches_and_purges_on_two_nodes_stay_consistent() {
     let world = World::new().await;
     let nodes = nodes(&world);
     let deliver = async |node: &MySqlPool, first: usize| {

@@ -1,4 +1,4 @@
-//! G2: `Processed` means that the claim's own transaction was alive when the handler returned, and that it committed.
+//! `Processed` means that the claim's transaction was still open when the handler returned, and then committed.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor as _};
 use crate::suite::harness::{After, World, deliver_to, drop_after, record};
 
 #[tokio::test]
-async fn a_handler_whose_transaction_is_over_is_never_processed() {
+async fn handler_that_ends_its_transaction_is_never_processed() {
     let ends = [
         ("COMMIT", After::Committed),
         ("COMMIT; BEGIN", After::Committed),
@@ -27,7 +27,7 @@ async fn a_handler_whose_transaction_is_over_is_never_processed() {
                 if succeeds { Ok(()) } else { Err(sqlx::Error::RowNotFound) }
             });
             let result = result.await;
-            let told = match result.as_ref().map_err(|error| (Error::find(error), Disposition::of(error))) {
+            let actual = match result.as_ref().map_err(|error| (Error::find(error), Disposition::of(error))) {
                 Ok(outcome) => outcome.as_str(),
                 Err((Some(Error::TransactionLost { claim_kept: true, .. }), Disposition::DeadLetter)) => "claim kept",
                 Err((Some(Error::TransactionLost { claim_kept: false, .. }), Disposition::Retry)) => "lost",
@@ -39,7 +39,7 @@ async fn a_handler_whose_transaction_is_over_is_never_processed() {
                 After::Lost => "lost",
                 After::Open => "processed",
             };
-            assert_eq!(told, expected, "{key}: {result:?}");
+            assert_eq!(actual, expected, "{key}: {result:?}");
             let kept = *after == After::Committed || *after == After::Open && succeeds;
             assert_eq!(world.deliver(&key).await.unwrap().is_duplicate(), kept, "{key}");
             world.assert_pool_is_healthy(&key).await;
@@ -49,7 +49,7 @@ async fn a_handler_whose_transaction_is_over_is_never_processed() {
 }
 
 #[tokio::test]
-async fn the_claim_of_another_delivery_is_not_taken_for_ones_own() {
+async fn claim_kept_ignores_the_claim_of_another_delivery() {
     let world = World::new().await;
     let result = deliver_to(&world.pool, "m", async |tx| {
         tx.execute("ROLLBACK").await?;
@@ -61,7 +61,7 @@ async fn the_claim_of_another_delivery_is_not_taken_for_ones_own() {
 }
 
 #[tokio::test]
-async fn savepoints_of_the_handler_may_have_any_name() {
+async fn handler_can_reuse_the_sentinel_savepoint_name() {
     let world = World::new().await;
     for end in ["RELEASE SAVEPOINT idempotent_claim", "ROLLBACK TO SAVEPOINT idempotent_claim", "SELECT 1"] {
         let result = deliver_to(&world.pool, end, async |tx| {
@@ -76,7 +76,7 @@ async fn savepoints_of_the_handler_may_have_any_name() {
 }
 
 #[tokio::test]
-async fn nested_transactions_may_end_in_any_way() {
+async fn nested_transactions_can_be_committed_dropped_or_leaked() {
     let world = World::with(PoolOptions::new().max_connections(1)).await;
     for end in ["committed", "dropped", "forgotten"] {
         let result = deliver_to(&world.pool, end, async |tx| {
@@ -97,9 +97,9 @@ async fn nested_transactions_may_end_in_any_way() {
     assert_eq!(world.number("SELECT count(*) FROM effects WHERE id = 'dropped'").await, 0);
 }
 
-/// As a time-out around a query does.
+/// This is what a timeout around a query does.
 #[tokio::test]
-async fn the_handler_may_give_up_a_statement() {
+async fn handler_can_cancel_a_statement() {
     let world = World::with(PoolOptions::new().max_connections(1).acquire_timeout(Duration::from_secs(5))).await;
     for statement in ["SELECT id FROM effects", "SELECT id FROM missing"] {
         for polls in 1..10 {

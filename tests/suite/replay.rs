@@ -1,4 +1,4 @@
-//! `replay`: a duplicate gets what the first delivery returned.
+//! With `replay`, a duplicate returns the first delivery's value.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -25,7 +25,7 @@ async fn returning<T: Serialize + DeserializeOwned>(world: &World, key: &str, va
 }
 
 #[tokio::test]
-async fn a_duplicate_gets_the_first_answer() {
+async fn duplicate_replays_the_first_value() {
     let world = World::with(PoolOptions::new().max_connections(1)).await;
     let text = "\u{1f600} 'quoted' \"twice\" \\ \0 \n ? $1 {}";
     assert_eq!(answer(&world.pool, "m", text).await.unwrap(), Outcome::Processed(text.to_owned()));
@@ -34,7 +34,7 @@ async fn a_duplicate_gets_the_first_answer() {
 }
 
 #[tokio::test]
-async fn concurrent_deliveries_get_one_answer() {
+async fn concurrent_deliveries_return_the_same_value() {
     let world = World::new().await;
     let mut deliveries = JoinSet::new();
     for number in 0..16 {
@@ -46,7 +46,7 @@ async fn concurrent_deliveries_get_one_answer() {
 }
 
 #[tokio::test]
-async fn values_come_back_as_they_were() {
+async fn values_round_trip() {
     async fn same<T: Serialize + DeserializeOwned + Clone + Debug + PartialEq>(world: &World, value: T) {
         let key = format!("{value:?}");
         assert!(returning(world, &key, value.clone()).await.unwrap().is_processed());
@@ -61,11 +61,11 @@ async fn values_come_back_as_they_were() {
 }
 
 #[tokio::test]
-async fn a_value_that_cannot_be_stored_rolls_everything_back() {
+async fn unstorable_value_rolls_back() {
     let world = World::new().await;
-    let refused = returning(&world, "5 MB", "a".repeat(5_000_000)).await.unwrap_err();
-    assert!(matches!(Error::find(&refused), Some(Error::ValueTooLarge { bytes: 5_000_002 })), "{refused}");
-    // JSON has no such number.
+    let error = returning(&world, "5 MB", "a".repeat(5_000_000)).await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::ValueTooLarge { bytes: 5_000_002 })), "{error}");
+    // JSON cannot represent NaN.
     assert!(matches!(returning(&world, "NaN", f64::NAN).await.unwrap_err(), sqlx::Error::Encode(_)));
     assert_eq!((world.effects().await, world.claims().await), (0, 0));
     // With its quotes it is 1 MiB.
@@ -75,7 +75,7 @@ async fn a_value_that_cannot_be_stored_rolls_everything_back() {
 }
 
 #[tokio::test]
-async fn the_answer_of_a_failed_run_is_never_stored() {
+async fn failed_run_stores_no_value() {
     let world = World::new().await;
     let failing = async |_: &mut Transaction<'_, Db>| Err::<u8, _>(sqlx::Error::RowNotFound);
     replay(&world.pool, &claim("m"), failing).await.unwrap_err();
@@ -85,7 +85,7 @@ async fn the_answer_of_a_failed_run_is_never_stored() {
 }
 
 #[tokio::test]
-async fn without_a_value_of_its_type_it_is_a_duplicate() {
+async fn missing_or_unreadable_value_returns_duplicate() {
     let world = World::new().await;
     assert!(world.deliver("without").await.unwrap().is_processed());
     assert_eq!(returning(&world, "without", 1).await.unwrap(), Outcome::Duplicate);

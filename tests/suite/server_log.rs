@@ -1,4 +1,4 @@
-//! G7: a duplicate leaves neither an error in the server's log nor a dead row.
+//! Duplicates cause no server errors and no table bloat.
 
 use idempotent_runtime::{Outcome, migrate};
 use servers::Server;
@@ -7,7 +7,7 @@ use sqlx::PgPool;
 use crate::suite::harness::{claim, deliver_to};
 
 #[tokio::test]
-async fn a_duplicate_leaves_no_trace_on_the_server() {
+async fn duplicate_leaves_no_log_entry_or_dead_row() {
     let server = Server::own_postgres().await;
     let pool = PgPool::connect(server.database().await.url()).await.unwrap();
     migrate(&pool).await.unwrap();
@@ -20,9 +20,9 @@ async fn a_duplicate_leaves_no_trace_on_the_server() {
         assert!(!claim("m").insert(&mut transaction).await.unwrap());
     }
     assert!(deliver("next").await.is_processed());
-    // Dead rows would have taken the places between the two.
-    let places = sqlx::query_scalar::<_, String>("SELECT ctid::text FROM processed_messages ORDER BY ctid");
-    assert_eq!(places.fetch_all(&pool).await.unwrap(), ["(0,1)", "(0,2)"]);
+    // Dead rows would occupy the slots between the two live rows.
+    let slots = sqlx::query_scalar::<_, String>("SELECT ctid::text FROM processed_messages ORDER BY ctid");
+    assert_eq!(slots.fetch_all(&pool).await.unwrap(), ["(0,1)", "(0,2)"]);
     let log = &server.log()[before..];
     assert!(!["ERROR", "WARNING"].iter().any(|level| log.contains(level)), "{log}");
 }

@@ -1,4 +1,4 @@
-//! G8 on servers: neither the time zone of a session nor the client's clock matters.
+//! Expiry depends on neither the session's time zone nor the client's clock.
 
 use std::time::{Duration, SystemTime};
 
@@ -9,14 +9,14 @@ use crate::suite::harness::{World, beginning_with, claim, record};
 const HOUR: Duration = Duration::from_hours(1);
 
 #[tokio::test]
-async fn claims_are_kept_equally_long_in_every_time_zone() {
+async fn retention_is_independent_of_the_time_zone() {
     let world = World::new().await;
     let mut pools = Vec::new();
     for zone in crate::ZONES {
         pools.push(beginning_with(zone).connect(world.database.url()).await.unwrap());
     }
     for (zone, pool) in crate::ZONES.iter().zip(&pools) {
-        // At the end of one of them, summer time is another than now.
+        // At least one of these periods crosses a daylight saving change.
         for days in [100, 200, 300] {
             let claim = claim(&format!("{days} days")).retention(24 * days * HOUR);
             deliver(pool, &claim, async |tx| record(tx, "m").await).await.unwrap();
@@ -36,11 +36,11 @@ async fn claims_are_kept_equally_long_in_every_time_zone() {
 }
 
 #[tokio::test]
-async fn a_wrong_clock_of_the_client_does_not_matter() {
+async fn expiry_uses_the_database_clock() {
     let [in_database, in_session] = crate::TEN_YEARS_BEHIND;
     let world = World::with(beginning_with(in_session)).await;
     world.run(in_database).await;
-    // For the database this was an hour ago.
+    // One hour ago by the database's clock.
     let time = SystemTime::now() - 3_650 * 24 * HOUR - HOUR;
     let kept = claim("kept").retention(2 * HOUR).occurred_at(time);
     let gone = claim("gone").retention(Duration::ZERO);

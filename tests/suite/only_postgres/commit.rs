@@ -1,19 +1,40 @@
-//! What only PostgreSQL can show.
+//! Failures at or just before COMMIT.
 
 use std::time::Duration;
 
-use idempotent_runtime::{Disposition, Error, deliver, position};
+use idempotent_runtime::{Disposition, Error};
 use servers::Server;
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 use tokio::sync::Barrier;
-use tokio::task::JoinSet;
 
-use crate::suite::harness::{World, beginning_with, claim, deliver_to, drop_after, record};
+use crate::suite::harness::{World, beginning_with, deliver_to, drop_after, record};
 
-/// G4.
+/// After the handler cancels an operation halfway, sqlx matches each reply to the following request.
 #[tokio::test]
-async fn a_conflict_at_commit_is_retried() {
+async fn reply_to_an_earlier_request_is_not_taken_for_the_commit() {
+    let world = World::new().await;
+    for (messages, statements) in (1..).zip(["SELECT 1", "SELECT 1; SELECT 2", "SELECT 1; SELECT 2; SELECT 3"]) {
+        let delivery = deliver_to(&world.pool, statements, async |tx| {
+            record(tx, "m").await?;
+            loop {
+                let mut copy = tx.copy_in_raw("COPY effects FROM STDIN").await?;
+                copy.send(&b""[..]).await?;
+                if drop_after(1, copy.finish()).await.is_none() {
+                    return sqlx::raw_sql(statements).execute(&mut **tx).await.map(drop);
+                }
+            }
+        });
+        let error = delivery.await.unwrap_err();
+        assert!(matches!(Error::find(&error), Some(Error::CommitUnknown { .. })), "{error}");
+        world.deliver(statements).await.unwrap();
+        assert_eq!(world.effects().await, messages);
+        world.assert_pool_is_healthy(statements).await;
+    }
+}
+
+#[tokio::test]
+async fn serialization_failure_at_commit_is_retryable() {
     let world = World::with(beginning_with("SET default_transaction_isolation = 'serializable'")).await;
     let both_have_written = Barrier::new(2);
     let deliver = async |key: &str| {
@@ -32,9 +53,8 @@ async fn a_conflict_at_commit_is_retried() {
     assert_eq!((world.effects().await, world.claims().await), (1, 1));
 }
 
-/// G4.
 #[tokio::test]
-async fn a_constraint_that_fails_at_commit_leaves_nothing() {
+async fn deferred_constraint_violation_rolls_back_the_claim() {
     let world = World::with(PoolOptions::new().max_connections(1)).await;
     world.run("ALTER TABLE effects ADD UNIQUE (id) DEFERRABLE INITIALLY DEFERRED").await;
     let result = deliver_to(&world.pool, "m", async |tx| {
@@ -47,9 +67,9 @@ async fn a_constraint_that_fails_at_commit_leaves_nothing() {
     assert!(world.deliver("m").await.unwrap().is_processed());
 }
 
-/// G4. The transaction is committed, and waits for a standby that is not there.
+/// The transaction commits locally, then waits for a synchronous standby that does not exist.
 #[tokio::test]
-async fn a_commit_that_is_ended_by_an_administrator_or_by_time_is_unknown() {
+async fn killed_or_timed_out_commit_returns_commit_unknown() {
     let server = Server::own_postgres().await;
     let database = server.database().await;
     let pool = PgPool::connect(database.url()).await.unwrap();
@@ -59,7 +79,7 @@ async fn a_commit_that_is_ended_by_an_administrator_or_by_time_is_unknown() {
         run("ALTER SYSTEM SET synchronous_standby_names = 'nobody'").await;
         run("SELECT pg_reload_conf()").await;
         let deliver = async |number: i32| deliver_to(&pool, &format!("{number} {by_time}"), async |_| Ok(())).await;
-        // It takes the server a moment to heed the setting.
+        // The reload is asynchronous, so the first deliveries may still succeed.
         let until_unknown = async {
             let mut number = 0;
             loop {
@@ -94,37 +114,7 @@ async fn a_commit_that_is_ended_by_an_administrator_or_by_time_is_unknown() {
 }
 
 #[tokio::test]
-async fn a_shorter_limit_of_the_application_changes_no_answer() {
-    let world = World::with(beginning_with("SET statement_timeout = '1s'")).await;
-    let mut holder = world.pool.begin().await.unwrap();
-    assert!(claim("m").insert(&mut holder).await.unwrap());
-    let error = world.deliver("m").await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::InProgress { .. })), "{error}");
-}
-
-/// G9.
-#[tokio::test]
-async fn the_language_of_the_servers_messages_does_not_matter() {
-    let world = World::with(beginning_with("SET lc_messages = 'de_DE.UTF-8'")).await;
-    let result = deliver_to(&world.pool, "m", async |tx| {
-        record(tx, "m").await?;
-        let error = tx.execute("SELECT * FROM missing").await.unwrap_err().to_string();
-        assert!(error.contains("existiert nicht"), "{error}");
-        Ok(())
-    });
-    let error = result.await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: false, .. })), "{error}");
-    let committed = deliver_to(&world.pool, "m", async |tx| tx.execute("COMMIT").await.map(drop));
-    let error = committed.await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: true, .. })), "{error}");
-    assert!(world.deliver("m").await.unwrap().is_duplicate());
-    world.run("DROP TABLE processed_messages").await;
-    let error = world.deliver("m").await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
-}
-
-#[tokio::test]
-async fn what_refuses_a_commit_is_told() {
+async fn deferred_trigger_error_is_returned() {
     let world = World::new().await;
     world
         .run("CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO audits VALUES (1); END'")
@@ -135,9 +125,9 @@ async fn what_refuses_a_commit_is_told() {
     assert_eq!((world.effects().await, world.claims().await), (0, 0));
 }
 
-/// sqlx then takes the replies to earlier requests for those to later ones.
+/// An abandoned COPY makes sqlx match replies to the wrong requests.
 #[tokio::test]
-async fn a_copy_that_the_handler_gives_up_is_never_processed_without_its_claim() {
+async fn abandoned_copy_is_never_processed_without_a_claim() {
     let world = World::with(PoolOptions::new().max_connections(1)).await;
     for (key, copy) in [("in", "COPY effects FROM STDIN"), ("out", "COPY (SELECT 1) TO STDOUT")] {
         for ignored in [&[][..], &["SELECT 1"], &["SELECT * FROM missing"], &["SELECT * FROM missing", "SELECT 1"]] {
@@ -161,51 +151,4 @@ async fn a_copy_that_the_handler_gives_up_is_never_processed_without_its_claim()
         }
     }
     assert_eq!((world.effects().await, world.claims().await), (8, 8));
-}
-
-/// The clients outnumber the connections to the server, and some give up.
-#[tokio::test]
-async fn pgbouncer_in_transaction_mode_works() {
-    let world = World::new().await;
-    let bouncer = Server::pgbouncer(&world.database).await;
-    let pool = PoolOptions::new().max_connections(16).connect(bouncer.url()).await.unwrap();
-    let mut clients = JoinSet::new();
-    for client in 0..16 {
-        let pool = pool.clone();
-        clients.spawn(async move {
-            for delivery in 0..60 {
-                let key = (delivery % 20).to_string();
-                let claim = claim(&key).fingerprint("the same");
-                let delivery = deliver(&pool, &claim, async |tx| record(tx, &key).await);
-                let polls = if client == 0 { fastrand::usize(1..40) } else { usize::MAX };
-                drop_after(polls, delivery).await.transpose().unwrap();
-                position(&pool, "tests", "", "none").await.unwrap();
-            }
-        });
-    }
-    clients.join_all().await;
-    assert_eq!((world.effects().await, world.claims().await), (20, 20));
-}
-
-/// G2. If the end of a COPY is dropped, sqlx reads each reply one request too late.
-#[tokio::test]
-async fn the_reply_to_an_earlier_request_commits_nothing() {
-    let world = World::new().await;
-    for (messages, statements) in (1..).zip(["SELECT 1", "SELECT 1; SELECT 2", "SELECT 1; SELECT 2; SELECT 3"]) {
-        let delivery = deliver_to(&world.pool, statements, async |tx| {
-            record(tx, "m").await?;
-            loop {
-                let mut copy = tx.copy_in_raw("COPY effects FROM STDIN").await?;
-                copy.send(&b""[..]).await?;
-                if drop_after(1, copy.finish()).await.is_none() {
-                    return sqlx::raw_sql(statements).execute(&mut **tx).await.map(drop);
-                }
-            }
-        });
-        let error = delivery.await.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::CommitUnknown { .. })), "{error}");
-        world.deliver(statements).await.unwrap();
-        assert_eq!(world.effects().await, messages);
-        world.assert_pool_is_healthy(statements).await;
-    }
 }

@@ -1,0 +1,39 @@
+//! The number and size of a batch's statements.
+
+use idempotent_runtime::{Claim, Outcome, deliver_each};
+use servers::Server;
+use sqlx::pool::PoolOptions;
+use sqlx::{Executor as _, MySqlPool, Row as _};
+
+use crate::suite::harness::{World, claim};
+
+#[tokio::test]
+async fn batch_of_offsets_uses_two_inserts() {
+    let world = World::with(PoolOptions::new().max_connections(1)).await;
+    let inserts = async || {
+        let row = world.pool.fetch_one("SHOW SESSION STATUS LIKE 'Com_insert'").await.unwrap();
+        row.get::<String, _>(1).parse::<u32>().unwrap()
+    };
+    let records = (0..100).map(|offset| (Claim::in_sequence("tests", "stream", offset).unwrap(), ())).collect();
+    let before = inserts().await;
+    deliver_each(&world.pool, records, async |_, _| -> sqlx::Result<()> { Ok(()) }).await.unwrap();
+    assert_eq!(inserts().await - before, 2);
+}
+
+#[tokio::test]
+async fn large_batch_fits_in_max_allowed_packet() {
+    let server = Server::own_mariadb().await;
+    let database = server.database().await;
+    let admin = MySqlPool::connect(database.url()).await.unwrap();
+    idempotent_runtime::migrate(&admin).await.unwrap();
+    admin.execute("SET GLOBAL max_allowed_packet = 1048576").await.unwrap();
+    let pool = MySqlPool::connect(database.url()).await.unwrap();
+    // Text with an apostrophe is sent in hexadecimal, which doubles its size.
+    let long = "'".repeat(120);
+    let messages = async || {
+        let messages = (0..3000).map(|id| (claim(&format!("{long}{id}")).sender(&*long), ())).collect();
+        deliver_each(&pool, messages, async |_, _| -> sqlx::Result<()> { Ok(()) }).await.unwrap().outcomes
+    };
+    assert_eq!(messages().await, vec![Outcome::Processed(()); 3000]);
+    assert_eq!(messages().await, vec![Outcome::Duplicate; 3000]);
+}

@@ -1,0 +1,65 @@
+//! Deliveries on connections with non-default settings.
+
+use idempotent_runtime::{Outcome, deliver_each, purge, replay};
+use sqlx::{Executor as _, MySqlPool, MySqlTransaction};
+
+use crate::suite::harness::{World, beginning_with, claim, deliver_to, record};
+
+#[tokio::test]
+async fn autocommit_setting_is_restored() {
+    for (statement, expected) in [("SET autocommit = 0", 0), ("SET autocommit = 1", 1)] {
+        let world = World::with(beginning_with(statement).max_connections(1)).await;
+        let setting =
+            async || sqlx::query_scalar::<_, i64>("SELECT @@autocommit").fetch_one(&world.pool).await.unwrap();
+        for key in ["m", "m", "n"] {
+            world.deliver(key).await.unwrap();
+            assert_eq!(setting().await, expected);
+        }
+        let batch = vec![(claim("a"), ()), (claim("b"), ())];
+        deliver_each(&world.pool, batch, async |tx, _| record(tx, "batch").await).await.unwrap();
+        deliver_to(&world.pool, "fails", async |_| Err::<(), _>(sqlx::Error::RowNotFound)).await.unwrap_err();
+        assert_eq!((setting().await, world.effects().await), (expected, 3));
+    }
+}
+
+/// The pooled connection has an open transaction whose snapshot predates the claim.
+#[tokio::test]
+async fn old_snapshot_does_not_hide_a_claim() {
+    for begin in ["SET autocommit = 0", "START TRANSACTION"] {
+        let world = World::with(beginning_with(begin).max_connections(1)).await;
+        world.pool.execute("SELECT * FROM processed_messages").await.unwrap();
+        let other = MySqlPool::connect(world.database.url()).await.unwrap();
+        assert!(deliver_to(&other, "m", async |tx| record(tx, "m").await).await.unwrap().is_processed());
+        assert!(world.deliver("m").await.unwrap().is_duplicate());
+    }
+}
+
+/// Converting to `swe7` turns both the vertical bar and `[` into `?`.
+#[tokio::test]
+async fn connection_collation_does_not_change_keys() {
+    for collation in ["swe7_bin", "utf16_general_ci", "binary"] {
+        let begin = format!("SET collation_connection = {collation}, sql_safe_updates = 1");
+        let world = World::with(beginning_with(begin.leak())).await;
+        for id in ["a|", "a[", "a?"] {
+            assert!(world.deliver(id).await.unwrap().is_processed(), "{collation} {id}");
+        }
+        for outcome in [Outcome::Processed(()), Outcome::Duplicate] {
+            let batch = deliver_each(&world.pool, vec![(claim("b|"), ()), (claim("b["), ())], async |tx, _| {
+                record(tx, "batch").await
+            });
+            assert_eq!(batch.await.unwrap().outcomes, [outcome; 2], "{collation}");
+        }
+        world.run("UPDATE processed_messages SET expires_at = '2001-01-01' WHERE `key` <> ''").await;
+        assert_eq!(purge(&world.pool).await.unwrap(), 5, "{collation}");
+    }
+}
+
+#[tokio::test]
+async fn replay_preserves_unicode_on_a_latin1_connection() {
+    let world = World::with(beginning_with("SET collation_connection = latin1_swedish_ci")).await;
+    let answer = async || {
+        let handler = async |tx: &mut MySqlTransaction<'_>| record(tx, "m").await.map(|()| "日本 \u{1f600}".to_owned());
+        replay(&world.pool, &claim("m"), handler).await.unwrap().value()
+    };
+    assert_eq!(answer().await, answer().await);
+}

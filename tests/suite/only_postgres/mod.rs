@@ -1,0 +1,5 @@
+//! Behaviour specific to PostgreSQL.
+
+mod commit;
+mod pgbouncer;
+mod session_settings;

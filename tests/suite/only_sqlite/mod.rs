@@ -1,0 +1,4 @@
+//! Behaviour specific to SQLite.
+
+mod commit;
+mod connections;

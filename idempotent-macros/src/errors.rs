@@ -1,4 +1,4 @@
-//! The errors of one expansion, gathered so that all of them are shown at once.
+//! Collects the errors of one expansion, so that the user sees all of them at once.
 
 use std::fmt::Display;
 
@@ -9,20 +9,21 @@ use quote::ToTokens;
 pub(crate) struct Errors(Vec<syn::Error>);
 
 impl Errors {
-    /// Adds an error that underlines `tokens`.
-    pub(crate) fn on(&mut self, tokens: impl ToTokens, message: impl Display) {
-        self.push(syn::Error::new_spanned(tokens, message));
+    /// Records an error that underlines `tokens`.
+    pub(crate) fn report(&mut self, tokens: impl ToTokens, message: impl Display) {
+        self.0.push(syn::Error::new_spanned(tokens, message));
     }
 
-    pub(crate) fn push(&mut self, error: syn::Error) {
-        self.0.push(error);
+    /// Returns the value, or records the error and returns `None`.
+    pub(crate) fn record<T>(&mut self, result: syn::Result<T>) -> Option<T> {
+        result.map_err(|error| self.0.push(error)).ok()
     }
 
     pub(crate) fn count(&self) -> usize {
         self.0.len()
     }
 
-    /// One `compile_error!` for each, valid wherever a function is.
+    /// Returns one `compile_error!` for each error, valid in item position.
     pub(crate) fn into_compile_errors(self) -> TokenStream {
         self.0.iter().map(syn::Error::to_compile_error).collect()
     }

@@ -1,5 +1,6 @@
-//! Typical handlers expanded: `tests/expand/{name}.rs` becomes `tests/expand/{name}.expanded.rs`. After a change that
-//! is meant to change them, `UPDATE=1 cargo test -p idempotent-macros` writes them anew; read the difference.
+//! Snapshot tests: `tests/expand/{name}.rs` must expand to `tests/expand/{name}.expanded.rs`.
+//!
+//! `UPDATE=1 cargo test -p idempotent-macros` regenerates the snapshots. Review the diff.
 
 use std::path::Path;
 use std::{env, fs};
@@ -8,44 +9,47 @@ use proc_macro2::{Group, Literal, TokenStream, TokenTree};
 use quote::ToTokens as _;
 use syn::{Item, Meta};
 
+use crate::attribute::idempotent;
+
 #[test]
-fn handlers_are_expanded_as_committed() {
+fn expansions_match_their_snapshots() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/expand");
-    for name in ["function", "method", "alias", "options", "batch"] {
+    for name in ["function", "method", "alias", "options", "each"] {
         let source = fs::read_to_string(folder.join(format!("{name}.rs"))).expect(name);
-        let (expanded, committed) = (expand(&source), folder.join(format!("{name}.expanded.rs")));
+        let expanded = expand(&source);
+        let snapshot = folder.join(format!("{name}.expanded.rs"));
         if env::var_os("UPDATE").is_some() {
-            fs::write(&committed, &expanded).expect(name);
+            fs::write(&snapshot, &expanded).expect(name);
         }
-        assert_eq!(expanded, fs::read_to_string(committed).unwrap_or_default(), "{name}");
+        assert_eq!(expanded, fs::read_to_string(snapshot).expect(name), "{name}");
     }
 }
 
-/// What becomes of the only function in the source, with the heading of its documentation only, which has tests of
-/// its own.
+/// Expands the only function in `source`.
 fn expand(source: &str) -> String {
-    let file = syn::parse_file(source).expect("a file");
+    let file = syn::parse_file(source).expect("the fixture should parse");
     let Some(Item::Fn(mut function)) = file.items.into_iter().next() else { panic!("no function") };
-    let attribute = function.attrs.pop().expect("the attribute, which stands last");
+    let attribute = function.attrs.pop().expect("`#[idempotent]` should be the last attribute");
     let Meta::List(arguments) = attribute.meta else { panic!("no arguments") };
-    let expanded = super::idempotent(arguments.tokens, function.into_token_stream(), "shop");
-    prettyplease::unparse(&syn::parse2(shorten(expanded)).expect("a file"))
+    let expanded = idempotent(arguments.tokens, function.into_token_stream(), "shop");
+    prettyplease::unparse(&syn::parse2(shorten_docs(expanded)).expect("the expansion should parse"))
 }
 
-fn shorten(code: TokenStream) -> TokenStream {
-    let shorten = |token| match token {
-        TokenTree::Group(group) => Group::new(group.delimiter(), shorten(group.stream())).into(),
+/// Reduces the generated documentation to its heading. It has its own tests.
+fn shorten_docs(code: TokenStream) -> TokenStream {
+    let shorten_docs = |token| match token {
+        TokenTree::Group(group) => Group::new(group.delimiter(), shorten_docs(group.stream())).into(),
         TokenTree::Literal(text) if text.to_string().contains("# Idempotency\\n") => {
             Literal::string(" # Idempotency …").into()
         }
         other => other,
     };
-    code.into_iter().map(shorten).collect()
+    code.into_iter().map(shorten_docs).collect()
 }
 
-/// M13: whatever an editor holds while somebody types, the macro ends, and the function is still there.
+/// Editors expand the macro on half-typed code.
 #[test]
-fn nothing_makes_the_macro_panic() {
+fn invalid_input_keeps_the_function_and_never_panics() {
     let arguments = [
         "",
         r#"key = "{event.id}", each = "event in events", sequence(entity = "{event.a.0}", number = "event.n"), replay"#,
@@ -62,9 +66,9 @@ fn nothing_makes_the_macro_panic() {
         "struct Message;",
         "",
     ];
-    for item in items.map(|item| item.parse::<TokenStream>().unwrap_or_default()) {
-        for arguments in arguments.map(|arguments| arguments.parse().expect("tokens")) {
-            let expanded = super::idempotent(arguments, item.clone(), "shop").to_string();
+    for item in items.map(|item| item.parse::<TokenStream>().expect(item)) {
+        for arguments in arguments.map(|arguments| arguments.parse().expect(arguments)) {
+            let expanded = idempotent(arguments, item.clone(), "shop").to_string();
             assert!(!item.to_string().contains("fn f") || expanded.contains("fn f"), "{expanded}");
         }
     }

@@ -1,4 +1,4 @@
-//! The caller passes a transaction of its own.
+//! The caller passes a transaction to a handler that takes a pool.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

@@ -1,4 +1,4 @@
-//! The caller gives the pool away.
+//! The pool must be passed by reference.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

@@ -1,4 +1,4 @@
-//! The caller has its pool in an `Arc`, which a pool is already.
+//! An `Arc<Pool>` must be passed by reference.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

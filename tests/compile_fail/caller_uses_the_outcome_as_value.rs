@@ -1,4 +1,4 @@
-//! The caller takes the outcome for the value.
+//! The caller expects `T` instead of `Outcome<T>`.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

@@ -1,4 +1,4 @@
-//! The caller does not wait.
+//! The caller forgets `.await`.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

@@ -1,4 +1,4 @@
-//! The claim belongs to the delivery.
+//! `#[claim]` requires a reference.
 
 use idempotent_runtime::{Claim, idempotent};
 use sqlx::SqliteTransaction;

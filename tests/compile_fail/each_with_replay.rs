@@ -1,4 +1,4 @@
-//! A batch has no one value to keep.
+//! `each` has no per-item value to replay.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

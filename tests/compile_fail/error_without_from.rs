@@ -1,4 +1,4 @@
-//! The error type of the handler cannot be made from that of sqlx.
+//! The error type must implement `From<sqlx::Error>`.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

@@ -1,4 +1,4 @@
-//! The key has an expression in it.
+//! Templates take fields, not arbitrary expressions.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

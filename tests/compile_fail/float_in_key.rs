@@ -1,4 +1,4 @@
-//! A part of the key is a float.
+//! A float is not a `KeyPart`.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

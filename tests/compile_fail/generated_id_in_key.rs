@@ -1,4 +1,4 @@
-//! The key is made anew for each delivery.
+//! A generated id differs on every delivery.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

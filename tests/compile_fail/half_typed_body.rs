@@ -1,4 +1,4 @@
-//! M13: what is wrong in the body is said by the compiler, once.
+//! A syntax error in the body is reported once, by the compiler.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

@@ -1,4 +1,4 @@
-//! `#[async_trait]` has rewritten the method before.
+//! `#[async_trait]` rewrites the method before `#[idempotent]` sees it.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

@@ -1,4 +1,4 @@
-//! The key is text, and so the same for every message.
+//! Without braces, the key is a constant.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

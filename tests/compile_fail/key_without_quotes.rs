@@ -1,4 +1,4 @@
-//! The key is an expression.
+//! The key must be a string literal.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

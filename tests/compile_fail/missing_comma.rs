@@ -1,4 +1,4 @@
-//! Nothing separates two options.
+//! Options must be separated by commas.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

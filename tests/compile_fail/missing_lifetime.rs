@@ -1,4 +1,4 @@
-//! The compiler's remedy can be pasted into the function as the user wrote it.
+//! The compiler's suggestion applies to the signature as the user wrote it.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

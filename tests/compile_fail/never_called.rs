@@ -1,4 +1,4 @@
-//! M12: a handler that is never called is still reported.
+//! `dead_code` still reports an unused handler.
 
 #![deny(dead_code)]
 

@@ -1,4 +1,4 @@
-//! Nothing identifies a message.
+//! Either `key` or `sequence` is required.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

@@ -1,4 +1,4 @@
-//! The handler returns no `Result`.
+//! The return type is not a `Result`.
 
 use idempotent_runtime::idempotent;
 use sqlx::{SqlitePool, SqliteTransaction};

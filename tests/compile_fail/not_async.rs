@@ -1,4 +1,4 @@
-//! The handler does not wait.
+//! The handler is not `async`.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

@@ -1,4 +1,4 @@
-//! The future is not `Send`, because the body holds an `Rc` while it waits.
+//! The future is not `Send`, because the body holds an `Rc` across an await.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

@@ -1,4 +1,4 @@
-//! An option that names a field looks like a template.
+//! `occurred_at` takes a field, not a template.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

@@ -1,4 +1,4 @@
-//! The timestamp is that of the delivery.
+//! The current time differs on every delivery.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

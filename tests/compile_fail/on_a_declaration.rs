@@ -1,4 +1,4 @@
-//! The attribute stands in the trait and not in its impls.
+//! The attribute is on a trait method without a body.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

@@ -1,4 +1,4 @@
-//! The attribute stands on a type.
+//! The attribute is on a struct.
 
 use idempotent_runtime::idempotent;
 

@@ -1,4 +1,4 @@
-//! The handler takes what its callers pass.
+//! The handler declares a pool instead of a transaction.
 
 use idempotent_runtime::{Outcome, idempotent};
 use sqlx::SqlitePool;

@@ -1,4 +1,4 @@
-//! `replay` is an option without a value.
+//! `replay` takes no value.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

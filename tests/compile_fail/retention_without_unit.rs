@@ -1,4 +1,4 @@
-//! A retention is a bare number.
+//! The retention needs a unit.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

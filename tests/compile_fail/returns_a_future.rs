@@ -1,4 +1,4 @@
-//! The handler is no `async fn`, but returns a future.
+//! The handler returns a future instead of being an `async fn`.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

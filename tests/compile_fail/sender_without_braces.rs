@@ -1,4 +1,4 @@
-//! The sender is a field, and not in braces.
+//! The sender names a field but lacks the braces.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

@@ -1,4 +1,4 @@
-//! The name of a consumer has a space in it.
+//! The consumer name contains a space.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

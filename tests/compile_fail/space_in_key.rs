@@ -1,4 +1,4 @@
-//! The text of the key has a space in it.
+//! The template's literal text contains a space.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

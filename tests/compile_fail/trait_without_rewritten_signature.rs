@@ -1,4 +1,4 @@
-//! The trait declares the signature as it was before the macro.
+//! The trait must declare the rewritten signature.
 
 #![allow(async_fn_in_trait)]
 

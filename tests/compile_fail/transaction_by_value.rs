@@ -1,4 +1,4 @@
-//! The handler would end the transaction itself.
+//! The handler cannot take ownership of the transaction.
 
 use idempotent_runtime::idempotent;
 use sqlx::{SqlitePool, SqliteTransaction};

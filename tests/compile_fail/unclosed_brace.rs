@@ -1,4 +1,4 @@
-//! A part of the key is not closed.
+//! A field lacks its closing brace.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

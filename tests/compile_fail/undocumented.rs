@@ -1,4 +1,4 @@
-//! M12: an undocumented handler is still reported.
+//! `missing_docs` still reports an undocumented handler.
 
 #![deny(missing_docs)]
 

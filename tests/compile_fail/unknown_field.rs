@@ -1,4 +1,4 @@
-//! The key names a field that is not there.
+//! The key names an unknown field.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

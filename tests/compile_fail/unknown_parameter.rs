@@ -1,4 +1,4 @@
-//! The key names a parameter that is not there.
+//! The key names an unknown parameter.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

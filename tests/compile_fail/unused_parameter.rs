@@ -1,4 +1,4 @@
-//! M12: an unused parameter is still reported, and one in the key is not unused.
+//! Unused parameters are still reported, and a use in the key counts.
 
 #![deny(unused_variables, unused_mut)]
 

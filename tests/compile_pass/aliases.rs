@@ -1,6 +1,4 @@
-//! Aliases of the transaction, of the result and of both, and every transaction that is known by name.
-
-#![deny(warnings)]
+//! Transaction aliases, `Result` aliases, and every transaction type that is recognised by name.
 
 use idempotent_runtime::{Outcome, idempotent};
 use sqlx::{
@@ -18,7 +16,7 @@ mod result {
     pub type Result<T> = std::result::Result<T, sqlx::Error>;
 }
 
-/// An alias that is called like sqlx's type.
+/// An alias with the same name as sqlx's type.
 mod own {
     pub type Transaction<'a> = sqlx::Transaction<'a, sqlx::Sqlite>;
 }
@@ -29,7 +27,7 @@ async fn transaction(#[tx] tx: &mut Tx<'_>, id: u8) -> result::Result<u8> {
     Ok(id)
 }
 
-#[expect(unused_parens, reason = "the compiler's to say")]
+#[expect(unused_parens, reason = "the parentheses are under test")]
 #[idempotent(key = "{id}")]
 async fn in_parentheses(tx: &mut (SqliteTransaction<'_>), id: u8) -> (sqlx::Result<u8>) {
     sqlx::query("SELECT 1").execute(&mut **tx).await?;
@@ -64,7 +62,7 @@ async fn alias_of_the_same_name(tx: &mut own::Transaction<'_>, id: u8) -> Done {
     Ok(())
 }
 
-/// The attribute may stand on a type that is known anyway.
+/// `#[tx]` is also allowed on a recognised type.
 #[idempotent(key = "{id}")]
 async fn marked(#[tx] connection: &mut sqlx::SqliteTransaction<'_>, id: u8) -> Done {
     sqlx::query("SELECT 1").execute(&mut **connection).await?;
@@ -124,8 +122,4 @@ async fn callers(pool: &SqlitePool, pg_pool: &sqlx::PgPool, mysql_pool: &sqlx::M
     mysql(mysql_pool, 1).await?;
     mysql_connection(mysql_pool, 1).await?;
     Ok(())
-}
-
-fn main() {
-    let _ = callers;
 }

@@ -1,6 +1,4 @@
-//! A trait that is made into an object with `#[async_trait]`: the handler stands outside the impl, which calls it.
-
-#![deny(warnings)]
+//! With `#[async_trait]`, the method calls a handler that is defined outside the `impl`.
 
 use async_trait::async_trait;
 use idempotent_runtime::{Outcome, idempotent};
@@ -35,9 +33,4 @@ impl Ledger for Books {
 async fn caller(ledger: &dyn Ledger, pool: &SqlitePool) -> sqlx::Result<()> {
     ledger.grant(pool, &Event { id: 1 }).await?;
     Ok(())
-}
-
-fn main() {
-    let _ = caller;
-    let _: &dyn Ledger = &Books;
 }

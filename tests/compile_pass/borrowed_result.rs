@@ -1,6 +1,4 @@
-//! M10: the value borrows from an argument.
-
-#![deny(warnings)]
+//! The return value borrows from an argument.
 
 use idempotent_runtime::{Outcome, idempotent};
 use sqlx::{SqlitePool, SqliteTransaction};
@@ -15,16 +13,16 @@ async fn named<'a>(tx: &mut SqliteTransaction<'_>, event: &'a Event) -> Result<&
     Ok(&event.id)
 }
 
-/// One lifetime for everything, the transaction too.
+/// The transaction shares its lifetime with the message.
 #[idempotent(key = "{event.id}")]
-async fn one_for_all<'a>(tx: &'a mut SqliteTransaction<'a>, event: &'a Event) -> Result<&'a str, sqlx::Error> {
+async fn shared_lifetime<'a>(tx: &'a mut SqliteTransaction<'a>, event: &'a Event) -> Result<&'a str, sqlx::Error> {
     sqlx::query("SELECT 1").execute(&mut **tx).await?;
     Ok(&event.id)
 }
 
-/// Lifetimes that only the transaction's type names.
+/// Lifetimes that only the transaction uses.
 #[idempotent(key = "{event.id}")]
-async fn of_the_transaction<'t, 'c>(tx: &'t mut SqliteTransaction<'c>, event: &Event) -> sqlx::Result<usize> {
+async fn transaction_lifetimes<'t, 'c>(tx: &'t mut SqliteTransaction<'c>, event: &Event) -> sqlx::Result<usize> {
     sqlx::query("SELECT 1").execute(&mut **tx).await?;
     Ok(event.id.len())
 }
@@ -50,7 +48,7 @@ impl From<sqlx::Error> for Refused<&'static str> {
     }
 }
 
-/// Only the value has to be there again.
+/// Errors are not replayed, so they may contain references.
 #[idempotent(key = "{id}", replay)]
 async fn replayed(_tx: &mut SqliteTransaction<'_>, id: u64) -> Result<u64, Refused<&'static str>> {
     if id == 0 { Err(Refused("zero")) } else { Ok(id) }
@@ -60,13 +58,9 @@ async fn callers(pool: &SqlitePool) -> sqlx::Result<()> {
     let event = Event { id: "a".to_owned() };
     let outcome: Outcome<&str> = named(pool, &event).await?;
     let _ = outcome.value().map(str::len);
-    one_for_all(pool, &event).await?;
-    of_the_transaction(pool, &event).await?;
+    shared_lifetime(pool, &event).await?;
+    transaction_lifetimes(pool, &event).await?;
     outliving(pool, "a", "b").await?;
     replayed(pool, 1).await.map_err(|refused| sqlx::Error::Protocol(refused.0.to_owned()))?;
     Ok(())
-}
-
-fn main() {
-    let _ = callers;
 }

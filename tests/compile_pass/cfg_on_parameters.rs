@@ -1,6 +1,4 @@
-//! M2: a parameter with a false `#[cfg]` is gone everywhere, and of two conditional ones the true one is there.
-
-#![deny(warnings)]
+//! `#[cfg]` on a parameter also applies to the code generated for it.
 
 use idempotent_runtime::{Claim, idempotent};
 use sqlx::{SqlitePool, SqliteTransaction};
@@ -66,8 +64,4 @@ async fn callers(pool: &SqlitePool) -> sqlx::Result<()> {
     conditional_field(pool, message).await?;
     conditional_claim(pool, 1, "a").await?;
     Ok(())
-}
-
-fn main() {
-    let _ = callers;
 }

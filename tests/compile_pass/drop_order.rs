@@ -1,4 +1,4 @@
-//! M8: every argument is dropped by the time the handler has returned, used or not.
+//! Every argument, used or not, is dropped by the time the handler returns.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ struct Pair {
 }
 
 #[idempotent(key = "{id}")]
-async fn handler(
+async fn take_arguments(
     tx: &mut SqliteTransaction<'_>,
     id: u8,
     used: Arc<()>,
@@ -28,14 +28,14 @@ async fn handler(
     Ok(())
 }
 
-#[tokio::main(flavor = "current_thread")]
-async fn main() -> sqlx::Result<()> {
+#[tokio::test]
+async fn arguments_are_dropped_on_return() -> sqlx::Result<()> {
     let pool = SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
     idempotent_runtime::migrate(&pool).await?;
     let count = Arc::new(());
     let one = || Arc::clone(&count);
     for processed in [true, false] {
-        let outcome = handler(&pool, 1, one(), one(), one(), Pair { left: one(), _right: one() }, one()).await?;
+        let outcome = take_arguments(&pool, 1, one(), one(), one(), Pair { left: one(), _right: one() }, one()).await?;
         assert_eq!((outcome.is_processed(), Arc::strong_count(&count)), (processed, 1));
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! M9: every way out of the body ends the transaction once.
+//! `return`, `?` and labelled breaks leave only the body, so the transaction still ends properly.
 
 use idempotent_runtime::{Outcome, idempotent};
 use sqlx::sqlite::SqlitePoolOptions;
@@ -69,8 +69,8 @@ async fn effects(pool: &SqlitePool) -> i64 {
     sqlx::query_scalar("SELECT count(*) FROM effect").fetch_one(pool).await.unwrap()
 }
 
-#[tokio::main(flavor = "current_thread")]
-async fn main() {
+#[tokio::test]
+async fn every_exit_commits_or_rolls_back() {
     let pool = SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await.unwrap();
     idempotent_runtime::migrate(&pool).await.unwrap();
     sqlx::query("CREATE TABLE effect (id INTEGER PRIMARY KEY)").execute(&pool).await.unwrap();

@@ -1,38 +1,36 @@
-//! M6: the runtime is renamed, or reached through another crate or module.
+//! The runtime is renamed or re-exported.
 
-#![deny(warnings)]
-
-// Stands for a dependency that is renamed in the manifest.
+// Simulates a dependency that is renamed in the manifest.
 extern crate idempotent_runtime as renamed;
 
-/// Stands for a crate that re-exports the runtime.
-mod facade {
+/// Simulates a crate that re-exports the runtime.
+mod reexports {
     pub mod messaging {
         pub use idempotent_runtime as idempotency;
         pub use idempotent_runtime::{KeyPart, idempotent};
     }
 }
 
-use facade::messaging::{KeyPart, idempotent};
+use reexports::messaging::{KeyPart, idempotent};
 use sqlx::{SqlitePool, SqliteTransaction};
 
 #[derive(KeyPart)]
-#[key_part(crate = facade::messaging::idempotency)]
+#[key_part(crate = reexports::messaging::idempotency)]
 struct Id(u64);
 
 #[derive(KeyPart)]
-#[key_part(crate = "crate::facade::messaging::idempotency")]
+#[key_part(crate = "crate::compile_pass::facade::reexports::messaging::idempotency")]
 enum Kind {
     #[key_part("a")]
     A,
 }
 
-#[idempotent(key = "{id}:{kind}", crate = "facade::messaging::idempotency")]
+#[idempotent(key = "{id}:{kind}", crate = "reexports::messaging::idempotency")]
 async fn relative(_tx: &mut SqliteTransaction<'_>, id: Id, kind: Kind) -> sqlx::Result<()> {
     Ok(())
 }
 
-#[idempotent(key = "{id}", crate = crate::facade::messaging::idempotency)]
+#[idempotent(key = "{id}", crate = crate::compile_pass::facade::reexports::messaging::idempotency)]
 async fn from_the_crate(_tx: &mut SqliteTransaction<'_>, id: Id) -> sqlx::Result<()> {
     Ok(())
 }
@@ -50,7 +48,7 @@ async fn absolute(_tx: &mut SqliteTransaction<'_>, id: Id) -> sqlx::Result<()> {
 mod inner {
     use super::*;
 
-    #[idempotent(key = "{id}", crate = super::facade::messaging::idempotency)]
+    #[idempotent(key = "{id}", crate = super::reexports::messaging::idempotency)]
     pub async fn relative_to_a_module(_tx: &mut SqliteTransaction<'_>, id: Id) -> sqlx::Result<()> {
         Ok(())
     }
@@ -58,7 +56,7 @@ mod inner {
 
 macro_rules! by_dollar_crate {
     ($name:ident) => {
-        #[idempotent(key = "{id}", crate = $crate::facade::messaging::idempotency)]
+        #[idempotent(key = "{id}", crate = $crate::compile_pass::facade::reexports::messaging::idempotency)]
         async fn $name(_tx: &mut SqliteTransaction<'_>, id: u64) -> sqlx::Result<()> {
             Ok(())
         }
@@ -74,8 +72,4 @@ async fn callers(pool: &SqlitePool) -> sqlx::Result<()> {
     inner::relative_to_a_module(pool, Id(1)).await?;
     from_a_macro(pool, 1).await?;
     Ok(())
-}
-
-fn main() {
-    let _ = callers;
 }

@@ -1,7 +1,5 @@
 //! Generics, `where` clauses, lifetimes, const parameters, `impl Trait` arguments and explicit type arguments.
 
-#![deny(warnings)]
-
 use std::fmt::Display;
 
 use idempotent_runtime::{KeyPart, idempotent};
@@ -21,7 +19,7 @@ impl Message for Order {
     }
 }
 
-/// Explicit type arguments are those that the user declared, in a public function too.
+/// The macro adds no generic parameters, so callers can use a turbofish.
 #[idempotent(key = "{message.id()}")]
 pub async fn message<M: Message>(tx: &mut SqliteTransaction<'_>, message: &M) -> sqlx::Result<M::Id> {
     sqlx::query("SELECT 1").execute(&mut **tx).await?;
@@ -62,9 +60,9 @@ pub async fn lifetimes<'a, 'b>(
     Ok((pick(left), pick(right)))
 }
 
-/// The names that the macro would choose are taken.
+/// A named lifetime and an item in the body.
 #[idempotent(key = "{id}")]
-pub async fn taken_names<'via>(_tx: &mut SqliteTransaction<'_>, id: &'via str) -> sqlx::Result<&'via str> {
+pub async fn named_lifetime<'via>(_tx: &mut SqliteTransaction<'_>, id: &'via str) -> sqlx::Result<&'via str> {
     struct Via;
     let _ = Via;
     Ok(id)
@@ -93,12 +91,8 @@ async fn callers(pool: &SqlitePool) -> sqlx::Result<()> {
     where_clause::<_, 2>(pool, 1, ["a", "b"]).await?;
     impl_trait(pool, 1_u8, str::to_owned, "a").await?;
     lifetimes(pool, "a", "b", |text| text).await?;
-    taken_names(pool, "a").await?;
+    named_lifetime(pool, "a").await?;
     dynamic(pool, 1, &1).await?;
     items_in_the_body(pool, 1).await?;
     Ok(())
-}
-
-fn main() {
-    let _ = callers;
 }

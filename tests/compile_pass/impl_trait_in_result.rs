@@ -1,4 +1,4 @@
-//! M1: the handler returns `Result<impl Trait, E>`, and `?` still knows its error type.
+//! The handler returns `Result<impl Trait, E>`, and `?` can still infer the error type.
 
 use std::fmt::Display;
 
@@ -21,8 +21,4 @@ async fn caller(pool: &sqlx::SqlitePool) -> sqlx::Result<()> {
         assert_display(text);
     }
     Ok(())
-}
-
-fn main() {
-    let _ = caller;
 }

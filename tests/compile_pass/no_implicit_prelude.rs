@@ -1,7 +1,6 @@
-//! M5: no name is in scope that the user did not import.
+//! The generated code does not rely on the prelude.
 
 #![no_implicit_prelude]
-#![deny(warnings)]
 
 #[derive(::idempotent_runtime::KeyPart)]
 pub struct Id(u64);
@@ -37,8 +36,4 @@ async fn callers(pool: &::sqlx::SqlitePool) -> ::std::result::Result<(), ::sqlx:
     handler(pool, &Id(1), Kind::A, ::std::option::Option::None).await?;
     aliases(pool, &Id(1)).await?;
     ::std::result::Result::Ok(())
-}
-
-fn main() {
-    let _ = callers;
 }

@@ -1,6 +1,4 @@
-//! M14: other attributes, above and below.
-
-#![deny(warnings)]
+//! Other attributes work above and below `#[idempotent]`.
 
 use idempotent_runtime::idempotent;
 use sqlx::{SqlitePool, SqliteTransaction};
@@ -44,7 +42,7 @@ impl Ledger {
 #[cfg_attr(any(), nonsense)]
 #[cfg(all())]
 #[doc(alias = "other")]
-async fn of_the_compiler(mut tx: &mut SqliteTransaction<'_>, event: &Event, unused: u8) -> sqlx::Result<u64> {
+async fn built_in(mut tx: &mut SqliteTransaction<'_>, event: &Event, unused: u8) -> sqlx::Result<u64> {
     Ok(event.id)
 }
 
@@ -73,12 +71,8 @@ async fn callers(pool: &SqlitePool) -> sqlx::Result<()> {
     instrumented_above(pool, &event).await?;
     instrumented_below(pool, &event, 1).await?;
     Ledger.method(pool, &event, &event).await?;
-    let _ = of_the_compiler(pool, &event, 1).await?;
+    let _ = built_in(pool, &event, 1).await?;
     conditional(pool, &event).await?;
     on_parameters(pool, 1, 1, 1).await?;
     Ok(())
-}
-
-fn main() {
-    let _ = callers;
 }

@@ -1,6 +1,4 @@
-//! `mut` and destructuring patterns, and templates that start with a name in one.
-
-#![deny(warnings)]
+//! Parameters with `mut` and destructuring patterns, whose bindings templates can use.
 
 use idempotent_runtime::{Claim, idempotent};
 use sqlx::{SqlitePool, SqliteTransaction};
@@ -80,8 +78,4 @@ async fn callers(pool: &SqlitePool) -> sqlx::Result<()> {
     alternatives(pool, Either::Left(1)).await?;
     alternatives(pool, Either::Right(1)).await?;
     Ok(())
-}
-
-fn main() {
-    let _ = callers;
 }

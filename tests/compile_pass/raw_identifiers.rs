@@ -1,6 +1,4 @@
-//! M16: keywords as names.
-
-#![deny(warnings)]
+//! Keywords as the names of functions, parameters and fields.
 
 use idempotent_runtime::idempotent;
 use sqlx::{SqlitePool, SqliteTransaction};
@@ -28,9 +26,7 @@ async fn callers(pool: &SqlitePool, event: &Event) -> sqlx::Result<()> {
     Ok(())
 }
 
-fn main() {
-    let event = Event { r#type: String::new(), r#gen: 1, r#await: (1, 2) };
-    let _ = event.r#move();
-    let _ = callers;
+#[test]
+fn default_consumer_has_no_raw_prefix() {
     assert!(idempotent_runtime::catalog().to_string().contains(".match"));
 }

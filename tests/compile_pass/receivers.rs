@@ -1,6 +1,4 @@
-//! M7: methods with any `self`.
-
-#![deny(warnings)]
+//! Methods with every kind of receiver.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -75,7 +73,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// A message that is no method's receiver.
+    /// An associated function.
     #[idempotent(key = "{id}")]
     async fn no_receiver(_tx: &mut SqliteTransaction<'_>, id: u32) -> sqlx::Result<Self> {
         Ok(Self { id: id.to_string(), runs: 0 })
@@ -100,8 +98,4 @@ async fn callers(pool: &SqlitePool) -> sqlx::Result<()> {
     Pin::new(&mut ledger()).by_pin(pool).await?;
     Ledger::no_receiver(pool, 1).await?;
     Ok(())
-}
-
-fn main() {
-    let _ = callers;
 }

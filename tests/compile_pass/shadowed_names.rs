@@ -1,6 +1,4 @@
-//! M4: the user's crate gives every name that an expansion could mean another meaning.
-
-#![deny(warnings)]
+//! The user shadows the types, modules and macros that generated code might refer to.
 
 use ::idempotent_runtime::{KeyPart, idempotent};
 
@@ -101,8 +99,4 @@ async fn callers(pool: &::sqlx::SqlitePool) -> ::std::result::Result<(), ::sqlx:
     handler(pool, &Id(1), Kind::Ok, "a").await?;
     aliases(pool, &Id(1)).await?;
     ::std::result::Result::Ok(())
-}
-
-fn main() {
-    _ = callers;
 }

@@ -1,6 +1,4 @@
-//! M15: futures are `Send`, whatever the handler borrows, and whichever function of the library it calls.
-
-#![deny(warnings)]
+//! The futures are `Send`, whatever the handler borrows and whichever options it uses.
 
 use std::fmt::Display;
 
@@ -77,11 +75,6 @@ async fn callers(pool: SqlitePool, event: Event) -> anyhow::Result<()> {
     Ok(())
 }
 
-#[tokio::main]
-async fn main() -> anyhow::Result<()> {
-    let pool = SqlitePool::connect("sqlite::memory:").await?;
-    let event = Event { id: "a".to_owned(), created: UnixSeconds(1), version: 1 };
-    // It runs, and fails for want of tables.
-    assert!(tokio::spawn(callers(pool, event)).await?.is_err());
-    Ok(())
+fn spawn(pool: SqlitePool, event: Event) {
+    tokio::spawn(callers(pool, event));
 }

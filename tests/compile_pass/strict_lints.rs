@@ -1,5 +1,4 @@
-//! M11: nothing in an expansion is a diagnostic, whatever the crate denies. Clippy's lints need `cargo clippy` on this
-//! file; what its own lines deserve is expected by name.
+//! Generated code triggers no lint. This file is built as an example, so that its crate-level lints apply to it alone.
 
 #![forbid(unsafe_code)]
 #![deny(warnings, missing_docs, unused, nonstandard_style, future_incompatible, rust_2018_idioms, let_underscore)]
@@ -10,7 +9,7 @@
 #![expect(clippy::blanket_clippy_restriction_lints, reason = "the point of this file")]
 #![expect(clippy::implicit_return, reason = "contradicts `needless_return`")]
 #![expect(clippy::question_mark_used, reason = "how people write handlers")]
-#![expect(clippy::missing_inline_in_public_items, reason = "a handler is no candidate")]
+#![expect(clippy::missing_inline_in_public_items, reason = "handlers are not inlined")]
 #![expect(clippy::single_call_fn, reason = "a handler is called in one place")]
 #![expect(clippy::missing_docs_in_private_items, reason = "the file is long enough")]
 #![expect(clippy::pub_with_shorthand, reason = "contradicts `pub_without_shorthand`")]
@@ -46,7 +45,7 @@ struct CreditGranted {
 ///
 /// # Errors
 ///
-/// Those of the database.
+/// Returns database errors.
 #[idempotent(key = "{event.id}:{event.kind}", sender = "{sender}", retention = "30d")]
 pub(crate) async fn everything(
     tx: &mut SqliteTransaction<'_>,
@@ -65,7 +64,7 @@ pub(crate) async fn everything(
     Ok(count)
 }
 
-// Braces around one expression on one line are a lint in some places.
+// `unused_braces` looks for a single expression on one line.
 #[rustfmt::skip]
 #[idempotent(key = "{id}")]
 async fn one_expression(_tx: &mut SqliteTransaction<'_>, id: Id) -> sqlx::Result<u64> { Ok(id.0) }
@@ -89,11 +88,11 @@ async fn only_in_the_template(tx: &mut PgConnection, id: Option<u8>, name: &str)
     Ok(())
 }
 
-/// Public, and so in the documentation.
+/// Some lints apply only to public functions.
 ///
 /// # Errors
 ///
-/// Those of the database.
+/// Returns database errors.
 #[idempotent(key = "{id}")]
 pub async fn public(tx: &mut SqliteTransaction<'_>, id: u64) -> sqlx::Result<()> {
     let _done = sqlx::query("SELECT 1").execute(&mut **tx).await?;

@@ -1,6 +1,4 @@
-//! M15: a trait declares the rewritten signature, and the futures are `Send` whenever the body's is.
-
-#![deny(warnings)]
+//! A trait declares the rewritten signature, and the future is `Send` whenever the body is.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -51,7 +49,7 @@ async fn generic<T: KeyPart + Sync>(tx: &mut SqliteTransaction<'_>, id: &T, numb
     Ok(number)
 }
 
-/// Not `Sync`, and moved through the body's awaits.
+/// An argument that is not `Sync` is held across an await.
 #[idempotent(key = "{id}")]
 async fn not_sync(tx: &mut SqliteTransaction<'_>, id: u64, cell: std::cell::Cell<u8>) -> sqlx::Result<u64> {
     sqlx::query("SELECT 1").execute(&mut **tx).await?;
@@ -65,18 +63,14 @@ async fn over_any_database<DB: Database>(_tx: &mut Transaction<'_, DB>, id: u64)
 }
 
 async fn callers(pool: SqlitePool) -> sqlx::Result<()> {
-    let (books, of_another_task) = (Arc::new(Books), pool.clone());
+    let (books, task_pool) = (Arc::new(Books), pool.clone());
     tokio::spawn(async move {
-        books.grant(&of_another_task, 1).await?;
-        generic(&of_another_task, &1_u64, 1).await?;
-        not_sync(&of_another_task, 1, std::cell::Cell::new(1)).await?;
-        Wrapper(1_u8).handle(&of_another_task, &2_u8).await
+        books.grant(&task_pool, 1).await?;
+        generic(&task_pool, &1_u64, 1).await?;
+        not_sync(&task_pool, 1, std::cell::Cell::new(1)).await?;
+        Wrapper(1_u8).handle(&task_pool, &2_u8).await
     });
     Books.grant_by_default(&pool, 1).await?;
     over_any_database::<Sqlite>(&pool, 1).await?;
     Ok(())
-}
-
-fn main() {
-    let _ = callers;
 }

@@ -15,24 +15,21 @@ async fn capture(
     )
         .claim(&[&payment.id], &[&payment.provider], &[], &[]);
     let claim: &Claim = { claim };
-    return ::idempotent_runtime::__private::delivered(
-        claim,
-        ::idempotent_runtime::__private::process(
-                pool,
-                ::core::slice::from_ref(claim),
-                async move |transaction, _| {
-                    if let ::core::option::Option::Some(first) = ::core::option::Option::None::<
-                        Captured,
-                    > {
-                        return first;
-                    }
-                    let tx: &mut Tx<'_> = { transaction };
-                    {
-                        let key = claim.idempotency_key("capture");
-                        payment.capture(tx, &key).await
-                    }
-                },
-            )
-            .await,
-    );
+    return ::idempotent_runtime::deliver(
+            pool,
+            claim,
+            async move |transaction| {
+                if let ::core::option::Option::Some(first) = ::core::option::Option::None::<
+                    Captured,
+                > {
+                    return first;
+                }
+                let tx: &mut Tx<'_> = { transaction };
+                {
+                    let key = claim.idempotency_key("capture");
+                    payment.capture(tx, &key).await
+                }
+            },
+        )
+        .await;
 }

@@ -9,28 +9,25 @@ pub async fn grant_credit(
         604800, entity : "", fingerprint : "", options : "", code : 3078223078175627344
     )
         .claim(&[&event.id], &[], &[], &[]);
-    return ::idempotent_runtime::__private::delivered(
-        claim,
-        ::idempotent_runtime::__private::process(
-                pool,
-                ::core::slice::from_ref(claim),
-                async move |transaction, _| {
-                    if let ::core::option::Option::Some(first) = ::core::option::Option::None::<
-                        sqlx::Result<i64>,
-                    > {
-                        return first;
-                    }
-                    let tx: &mut PgTransaction<'_> = { transaction };
-                    '_body: {
-                        sqlx::query_scalar(
-                                "UPDATE account SET cents = cents + $1 RETURNING cents",
-                            )
-                            .bind(event.cents)
-                            .fetch_one(&mut **tx)
-                            .await
-                    }
-                },
-            )
-            .await,
-    );
+    return ::idempotent_runtime::deliver(
+            pool,
+            claim,
+            async move |transaction| {
+                if let ::core::option::Option::Some(first) = ::core::option::Option::None::<
+                    sqlx::Result<i64>,
+                > {
+                    return first;
+                }
+                let tx: &mut PgTransaction<'_> = { transaction };
+                '_body: {
+                    sqlx::query_scalar(
+                            "UPDATE account SET cents = cents + $1 RETURNING cents",
+                        )
+                        .bind(event.cents)
+                        .fetch_one(&mut **tx)
+                        .await
+                }
+            },
+        )
+        .await;
 }

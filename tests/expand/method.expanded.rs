@@ -10,26 +10,23 @@ async fn ship(
         8898434360688487989
     )
         .claim(&[&self.region, &order.id], &[], &[], &[]);
-    return ::idempotent_runtime::__private::delivered(
-        claim,
-        ::idempotent_runtime::__private::process(
-                pool,
-                ::core::slice::from_ref(claim),
-                async move |transaction, _| {
-                    if let ::core::option::Option::Some(first) = ::core::option::Option::None::<
-                        Result<(), ShippingError>,
-                    > {
-                        return first;
-                    }
-                    let tx: &mut MySqlTransaction<'_> = { transaction };
-                    let mut order = { order };
-                    {
-                        order.carrier = self.carrier.clone();
-                        order.save(tx).await?;
-                        Ok(())
-                    }
-                },
-            )
-            .await,
-    );
+    return ::idempotent_runtime::deliver(
+            pool,
+            claim,
+            async move |transaction| {
+                if let ::core::option::Option::Some(first) = ::core::option::Option::None::<
+                    Result<(), ShippingError>,
+                > {
+                    return first;
+                }
+                let tx: &mut MySqlTransaction<'_> = { transaction };
+                let mut order = { order };
+                {
+                    order.carrier = self.carrier.clone();
+                    order.save(tx).await?;
+                    Ok(())
+                }
+            },
+        )
+        .await;
 }

@@ -1,6 +1,8 @@
-//! G6: two handlers of one program with one consumer name are refused before they run.
+//! Consumer names and the catalog. Handlers that share a name are rejected before they run.
 
-use idempotent_runtime::{Claim, Error, Outcome, UnixSeconds, catalog, deliver, idempotent};
+use std::time::SystemTime;
+
+use idempotent_runtime::{Claim, Error, Outcome, catalog, deliver, idempotent};
 use sqlx::Transaction;
 
 use crate::Db;
@@ -20,7 +22,9 @@ mod billing {
 }
 
 mod mail {
-    use idempotent_runtime::{KeyPart, UnixSeconds, idempotent};
+    use std::time::SystemTime;
+
+    use idempotent_runtime::{KeyPart, idempotent};
     use sqlx::Transaction;
 
     use crate::Db;
@@ -31,7 +35,6 @@ mod mail {
         record(tx, "receipt").await
     }
 
-    /// One function for many types.
     #[idempotent(key = "{id}")]
     pub(super) async fn generic<T: KeyPart>(tx: &mut Transaction<'_, Db>, id: T) -> sqlx::Result<()> {
         record(tx, "generic").await
@@ -40,7 +43,7 @@ mod mail {
     pub(super) struct Order {
         pub(super) id: u64,
         pub(super) version: i64,
-        pub(super) changed: UnixSeconds,
+        pub(super) changed: SystemTime,
     }
 
     #[idempotent(
@@ -64,26 +67,26 @@ mod mail {
 }
 
 #[tokio::test]
-async fn handlers_with_one_name_are_refused() {
+async fn handlers_that_share_a_name_are_rejected() {
     let world = World::new().await;
     let claim = Claim::new("tests.shared", 1).unwrap();
-    for refused in [
+    for result in [
         billing::grant_credit(&world.pool, 1).await,
         mail::send_receipt(&world.pool, 1).await,
         deliver(&world.pool, &claim, async |tx| record(tx, "by hand").await).await,
     ] {
-        let refused = refused.unwrap_err();
-        assert!(matches!(Error::find(&refused), Some(Error::ConsumerCollision { .. })), "{refused}");
-        let text = Error::find(&refused).unwrap().to_string();
+        let error = result.unwrap_err();
+        assert!(matches!(Error::find(&error), Some(Error::ConsumerCollision { .. })), "{error}");
+        let text = Error::find(&error).unwrap().to_string();
         assert!(text.contains("consumers::billing::grant_credit"), "{text}");
         assert!(text.contains("consumers::mail::send_receipt"), "{text}");
     }
     assert_eq!((world.effects().await, world.claims().await), (0, 0));
 }
 
-/// Both are on one line, and have one path.
+/// Both handlers have the same path and line number.
 #[tokio::test]
-async fn handlers_of_one_macro_are_refused() {
+async fn handlers_from_one_macro_call_are_told_apart() {
     macro_rules! deliver_each {
         ($pool:expr, $($id:ty)*) => {[$({
             #[idempotent(key = "{id}")]
@@ -94,14 +97,14 @@ async fn handlers_of_one_macro_are_refused() {
         }),*]};
     }
     let world = World::new().await;
-    for refused in deliver_each!(&world.pool, u8 u16) {
-        let refused = refused.unwrap_err();
-        assert!(matches!(Error::find(&refused), Some(Error::ConsumerCollision { .. })), "{refused}");
+    for result in deliver_each!(&world.pool, u8 u16) {
+        let error = result.unwrap_err();
+        assert!(matches!(Error::find(&error), Some(Error::ConsumerCollision { .. })), "{error}");
     }
 }
 
 #[tokio::test]
-async fn a_generic_handler_is_one_handler() {
+async fn a_generic_handler_does_not_collide_with_itself() {
     let world = World::new().await;
     assert!(mail::generic(&world.pool, 1).await.unwrap().is_processed());
     assert!(mail::generic(&world.pool, "2").await.unwrap().is_processed());
@@ -113,9 +116,9 @@ async fn a_name_has_at_most_128_characters() {
     let name = |length| &*String::leak("n".repeat(length));
     let claim = Claim::new(name(128), 1).unwrap();
     assert!(deliver(&world.pool, &claim, async |tx| record(tx, "128").await).await.unwrap().is_processed());
-    for refused in [name(129), "", "two words", "\u{e9}"] {
-        let refused = Claim::new(refused, 1).unwrap_err();
-        assert!(matches!(Error::find(&refused), Some(Error::InvalidConsumer { .. })), "{refused}");
+    for invalid in [name(129), "", "two words", "\u{e9}"] {
+        let error = Claim::new(invalid, 1).unwrap_err();
+        assert!(matches!(Error::find(&error), Some(Error::InvalidConsumer { .. })), "{error}");
     }
 }
 
@@ -123,7 +126,7 @@ async fn a_name_has_at_most_128_characters() {
 async fn all_options_work_together() {
     let world = World::new().await;
     let update = async |version| {
-        let changed = UnixSeconds(i64::MAX);
+        let changed = SystemTime::now();
         mail::update(&world.pool, mail::Order { id: 1, version, changed }).await.unwrap()
     };
     assert_eq!(update(2).await, Outcome::Processed(2));

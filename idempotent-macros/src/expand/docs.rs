@@ -1,0 +1,148 @@
+//! Generates the `# Idempotency` section of a handler's documentation.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::iter::once;
+
+use proc_macro2::Span;
+use syn::{Attribute, Meta, parse_quote_spanned};
+
+use crate::parse::Template;
+use crate::validate::{Each, Options};
+
+pub(super) fn handler_section(attributes: &[Attribute], options: &Options) -> Attribute {
+    let span = Span::mixed_site();
+    let text = section(options);
+    if attributes.iter().any(is_doc_comment) {
+        parse_quote_spanned!(span=> #[doc = #text])
+    } else {
+        // Only rustdoc sees the section, so `missing_docs` still reports the handler.
+        parse_quote_spanned!(span=> #[cfg_attr(doc, doc = #text)])
+    }
+}
+
+pub(super) fn is_doc_comment(attribute: &Attribute) -> bool {
+    matches!(&attribute.meta, Meta::NameValue(doc) if doc.path.is_ident("doc"))
+}
+
+fn section(options: &Options) -> String {
+    let mut paragraphs = vec!["\n# Idempotency".to_owned(), summary(options)];
+    paragraphs.extend(options.key.as_ref().map(describe_key));
+    paragraphs.push(describe_claim(options).join("\n"));
+    paragraphs.join("\n\n")
+}
+
+fn summary(options: &Options) -> String {
+    let behaviour = match &options.each {
+        Some(Each { items, .. }) => format!(
+            "The body receives only the items of `{items}` that have not been processed before, and the `Batch` holds \
+             the outcome of every item."
+        ),
+        None => {
+            "A message that has already been processed is skipped, and the `Outcome` says whether this call did the \
+                 work."
+                .to_owned()
+        }
+    };
+    format!("{behaviour} On `Ok`, acknowledge the delivery.")
+}
+
+/// Lists the options that decide whether a message runs.
+fn describe_claim(options: &Options) -> Vec<String> {
+    let Options { consumer, retention, .. } = options;
+    let mut items = vec![format!("- **Consumer** {}: renaming it makes every message new again.", code(consumer))];
+    items.push(match options.sender.as_ref().filter(|sender| !sender.source.is_empty()) {
+        Some(sender) => format!("- **Sender** {}: keys only need to be unique within a sender.", code(&sender.source)),
+        None => "- **Sender** none: keys must be unique across all senders.".to_owned(),
+    });
+    if options.key.is_some() {
+        items.push(format!(
+            "- **Retention** {retention}: a key is remembered for at least this long, and until it is purged."
+        ));
+    }
+    if let Some(occurred_at) = &options.occurred_at {
+        items.push(format!(
+            "- **Occurred at** {}: an unknown message that is older than the retention fails with `Error::Expired`, \
+             because it may have been processed and purged.",
+            code(&occurred_at.source)
+        ));
+    }
+    if let Some(sequence) = &options.sequence {
+        items.push(format!(
+            "- **Sequence** {}: a message runs only if its {} is greater than the last one applied. Otherwise it is \
+             `Outcome::Stale`.",
+            code(&sequence.entity.source),
+            code(&sequence.number.source)
+        ));
+    }
+    if let Some(fingerprint) = &options.fingerprint {
+        items.push(format!(
+            "- **Fingerprint** {}: reusing a key with different content fails with `Error::FingerprintMismatch`.",
+            code(&fingerprint.source)
+        ));
+    }
+    if options.replay {
+        items.push("- **Replay**: a duplicate gets the stored return value as `Outcome::Replayed`.".to_owned());
+    }
+    items
+}
+
+/// Explains how the key is stored, with a table of examples.
+fn describe_key(key: &Template) -> String {
+    let header = key.fields.iter().map(|field| code(&field.source)).chain(once("stored key".to_owned()));
+    let mut table = table_row(header) + &table_row(vec!["---".to_owned(); key.fields.len() + 1]);
+    for Example { values, stored } in examples(key) {
+        table += &table_row(values.iter().chain(once(&stored)).map(code));
+    }
+    let encoded = punctuation(key).into_iter().chain(once('%')).map(code).collect::<Vec<_>>().join(", ");
+    format!(
+        "Messages are identified by the key {}:\n\n{table}\nWithin a field, {encoded}, spaces and non-ASCII characters \
+         are percent-encoded. A key longer than 255 bytes is stored as `%sha256:` followed by its digest. A message \
+         with a missing or blank field fails with `Error::MissingKey`.",
+        code(&key.source),
+    )
+}
+
+/// A value for each field of a key, and the key that the runtime stores for them.
+struct Example {
+    values: Vec<String>,
+    stored: String,
+}
+
+/// Returns a plain example, and one whose first value needs encoding.
+fn examples(key: &Template) -> [Example; 2] {
+    let example = |first: &str, first_encoded: &str| {
+        // Digits are plausible for most types, and are stored unchanged.
+        let others = ["7", "3", "5"].into_iter().cycle().take(key.fields.len() - 1);
+        let mut stored = key.texts[0].clone();
+        for (value, text) in once(first_encoded).chain(others.clone()).zip(&key.texts[1..]) {
+            stored += value;
+            stored += text;
+        }
+        Example { values: once(first).chain(others).map(str::to_owned).collect(), stored }
+    };
+    let encoded = match punctuation(key).first() {
+        Some(&char) => example(&format!("a{char}b c"), &format!("a%{:02X}b%20c", u32::from(char))),
+        None => example("a b", "a%20b"),
+    };
+    [example("42", "42"), encoded]
+}
+
+fn punctuation(key: &Template) -> BTreeSet<char> {
+    key.texts.concat().chars().filter(char::is_ascii_punctuation).collect()
+}
+
+fn table_row(cells: impl IntoIterator<Item = String>) -> String {
+    let cells = cells.into_iter().map(|cell| cell.replace('|', "\\|")).collect::<Vec<_>>();
+    format!("| {} |\n", cells.join(" | "))
+}
+
+/// Formats a Markdown code span, which may contain backticks.
+fn code(text: impl Display) -> String {
+    let text = text.to_string();
+    if text.contains('`') { format!("`` {text} ``") } else { format!("`{text}`") }
+}
+
+#[cfg(test)]
+#[path = "docs_tests.rs"]
+mod tests;

@@ -1,0 +1,51 @@
+//! Rewrites the handler as a call to the runtime, with the user's body as the closure.
+
+use proc_macro2::{Span, TokenStream};
+use quote::quote_spanned;
+
+use super::{claim, closure, docs, signature};
+use crate::parse::Function;
+use crate::syntax::block;
+use crate::validate::{Each, Handler, Options};
+
+pub(super) fn expand(handler: &Handler, options: &Options, source_hash: u64) -> Function {
+    let span = Span::mixed_site();
+    let runtime = &options.runtime;
+    let mut function = handler.function.clone();
+    function.signature = signature::rewrite(handler, options);
+    function.attributes.push(docs::handler_section(&function.attributes, options));
+
+    let mut claim = claim::expression(options, source_hash);
+    let mut parameters = quote_spanned!(span=> transaction);
+    if let Some(Each { item, items, .. }) = &options.each {
+        claim = quote_spanned!(span=> #runtime::__private::claims(&#items, |#item| #claim));
+        parameters.extend(quote_spanned!(span=> , outcomes));
+    }
+    let (inner_attributes, body) = function.split_body();
+    let bind_claim = closure::bind_claim(handler);
+    let closure = closure::expand(handler, &parameters, &closure::bindings(handler, options), &body);
+    let call = call_runtime(handler, options, &closure);
+    let statements = quote_spanned! {span=>
+        #(#inner_attributes)*
+        let claim = &#claim;
+        #bind_claim
+        return #call;
+    };
+    function.body = block(statements, body.span());
+    function
+}
+
+fn call_runtime(handler: &Handler, options: &Options, closure: &TokenStream) -> TokenStream {
+    let span = closure::result_span(handler);
+    let runtime = options.runtime.located_at(span);
+    let database = signature::database_name(handler);
+    let entry_point = match options {
+        Options { each: Some(_), .. } => {
+            let result = quote_spanned!(span=> #runtime::__private::process(#database, claim, #closure).await);
+            return quote_spanned!(span=> #runtime::__private::delivered_each(claim, #result));
+        }
+        Options { replay: true, .. } => quote_spanned!(span=> replay),
+        _ => quote_spanned!(span=> deliver),
+    };
+    quote_spanned!(span=> #runtime::#entry_point(#database, claim, #closure).await)
+}

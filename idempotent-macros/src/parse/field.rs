@@ -1,0 +1,110 @@
+//! Parses a path to a value in the message, such as `event.order.id()`.
+
+use proc_macro2::{Ident, Span};
+use syn::Member;
+use syn::ext::IdentExt as _;
+
+pub(crate) struct Field {
+    /// The path as written.
+    pub(crate) source: String,
+    /// The span of the string literal that contains the path.
+    pub(crate) span: Span,
+    /// The variable that the path starts with.
+    pub(crate) root: Ident,
+    pub(crate) steps: Vec<Step>,
+}
+
+pub(crate) enum Step {
+    /// `.field` or `.0`
+    Member(Member),
+    /// `.method()`
+    Call(Ident),
+}
+
+impl Field {
+    /// Parses a path that starts with one of `variables`.
+    pub(crate) fn parse(source: &str, span: Span, variables: &[Ident]) -> syn::Result<Self> {
+        let (root, steps) = split_name(source);
+        let variable = find_variable(root, variables);
+        let root_is_valid = variable.is_some() || root == "self" || parse_ident(root, span).is_some();
+        let Some(steps) = parse_steps(steps, span).filter(|_| root_is_valid) else {
+            return Err(syn::Error::new(span, malformed_path(source)));
+        };
+        let Some(variable) = variable else {
+            return Err(syn::Error::new(span, unknown_variable(root, variables)));
+        };
+        // The variable's hygiene makes the name resolve even if `macro_rules!` supplies the literal from elsewhere.
+        let mut root = variable.clone();
+        root.set_span(span.resolved_at(variable.span()));
+        Ok(Self { source: source.to_owned(), span, root, steps })
+    }
+}
+
+fn find_variable<'v>(name: &str, variables: &'v [Ident]) -> Option<&'v Ident> {
+    variables.iter().find(|variable| variable.unraw() == name.trim_start_matches("r#"))
+}
+
+/// Splits `text` where the next step begins.
+fn split_name(text: &str) -> (&str, &str) {
+    text.split_at(text.find('.').unwrap_or(text.len()))
+}
+
+fn parse_steps(mut text: &str, span: Span) -> Option<Vec<Step>> {
+    let mut steps = Vec::new();
+    while !text.is_empty() {
+        let (name, rest) = split_name(text.strip_prefix('.')?);
+        steps.push(parse_member_or_call(name, span)?);
+        text = rest;
+    }
+    Some(steps)
+}
+
+fn parse_member_or_call(text: &str, span: Span) -> Option<Step> {
+    if let Ok(index) = text.parse() {
+        return Some(Step::Member(Member::Unnamed(syn::Index { index, span })));
+    }
+    match text.strip_suffix("()") {
+        Some(method) => parse_ident(method, span).map(Step::Call),
+        None => parse_ident(text, span).map(|field| Step::Member(Member::Named(field))),
+    }
+}
+
+/// Parses an identifier. Keywords are accepted with or without `r#`.
+pub(crate) fn parse_ident(text: &str, span: Span) -> Option<Ident> {
+    let text = text.strip_prefix("r#").unwrap_or(text);
+    // Checked first because the compiler's lexer emits its own errors for text that it cannot tokenize.
+    let is_valid = text.chars().all(|char| char == '_' || char.is_alphabetic() || char.is_ascii_digit())
+        && !text.starts_with(|char: char| char.is_ascii_digit())
+        && !["", "_", "self", "Self", "super", "crate"].contains(&text);
+    if !is_valid {
+        return None;
+    }
+    let mut ident = match syn::parse_str::<Ident>(text) {
+        // syn does not know that `gen` is a keyword in edition 2024.
+        Ok(ident) if text != "gen" => ident,
+        _ => syn::parse_str(&format!("r#{text}")).ok()?,
+    };
+    ident.set_span(span);
+    Some(ident)
+}
+
+fn malformed_path(source: &str) -> String {
+    if ["new_v", "now_v", "now()", "random"].iter().any(|word| source.contains(word)) {
+        return format!(
+            "`{source}` changes on every redelivery; use a field of the message, such as `event.id` or `event.created`"
+        );
+    }
+    if let Some(path) = source.strip_prefix('{').and_then(|path| path.strip_suffix('}')) {
+        return format!("this option takes a field, not a template; write `{path}` without braces");
+    }
+    let source = if source.is_empty() { "{}" } else { source };
+    format!("`{source}` is not a field; expected a parameter followed by `.field`, `.0` or `.method()`")
+}
+
+fn unknown_variable(name: &str, variables: &[Ident]) -> String {
+    if variables.is_empty() {
+        return format!("cannot find `{name}`; add a parameter that holds the message");
+    }
+    let variables = variables.iter().map(|variable| format!("`{variable}`")).collect::<Vec<_>>();
+    format!("cannot find `{name}`; expected {}", variables.join(" or "))
+}

@@ -1,0 +1,13 @@
+//! Turns the user's tokens and strings into data. Only syntax errors are reported here.
+
+mod arguments;
+mod duration;
+mod field;
+mod function;
+mod template;
+
+pub(crate) use arguments::Arguments;
+pub(crate) use duration::DurationLiteral;
+pub(crate) use field::{Field, Step};
+pub(crate) use function::Function;
+pub(crate) use template::Template;

@@ -1,0 +1,68 @@
+use proc_macro2::Span;
+use quote::ToTokens as _;
+use syn::{Ident, LitStr};
+
+use super::Template;
+use crate::errors::Errors;
+use crate::parse::field::{Field, Step};
+
+fn parse(source: &str) -> Result<Template, String> {
+    let variables = ["event", "id", "r#type"].map(|name| syn::parse_str::<Ident>(name).unwrap());
+    let mut errors = Errors::default();
+    Template::parse(&LitStr::new(source, Span::call_site()), &variables, &mut errors)
+        .ok_or_else(|| errors.into_compile_errors().to_string())
+}
+
+/// Lists the root and the steps of a field.
+fn steps(field: &Field) -> Vec<String> {
+    let steps = field.steps.iter().map(|step| match step {
+        Step::Member(member) => member.to_token_stream().to_string(),
+        Step::Call(method) => format!("{method}()"),
+    });
+    std::iter::once(field.root.to_string()).chain(steps).collect()
+}
+
+#[test]
+fn splits_into_texts_and_fields() {
+    let template = parse("v1/{event.id}:{{{event.0.version()}}}-{id}").unwrap();
+    assert_eq!(template.texts, ["v1/", ":{", "}-", ""]);
+    let fields = template.fields.iter().map(steps).collect::<Vec<_>>();
+    assert_eq!(fields, [vec!["event", "id"], vec!["event", "0", "version()"], vec!["id"]]);
+}
+
+#[test]
+fn keywords_work_with_and_without_the_raw_prefix() {
+    for source in ["{type.gen}", "{r#type.r#gen}"] {
+        assert_eq!(steps(&parse(source).unwrap().fields[0]), ["r#type", "r#gen"]);
+    }
+}
+
+#[test]
+fn other_expressions_are_rejected() {
+    let expressions = ["", " event.id ", "event.id:?", "f(id)", "id + 1", "event.f(id)", "event?", "&id", "event()"];
+    let paths = ["event.", ".id", "event..id", "super.id", "event.f::<T>()"];
+    let names = ["1a", "event.self", "_", "event.½", "\"id\"", "'"];
+    for path in expressions.into_iter().chain(paths).chain(names) {
+        let error = parse(&format!("{{{path}}}")).err().expect(path);
+        assert!(error.contains("is not a field"), "{path}: {error}");
+    }
+    assert!(parse("{Uuid::new_v4()}").is_err_and(|error| error.contains("changes on every redelivery")));
+    assert!(parse("{message.id}").is_err_and(|error| error.contains("expected `event` or `id` or `r#type`")));
+}
+
+#[test]
+fn literal_text_is_visible_ascii_with_matched_braces() {
+    for source in ["a b{id}", "50%{id}", "é{id}", "\n{id}", "{id", "id}", "{", "}"] {
+        assert!(parse(source).is_err(), "{source}");
+    }
+}
+
+#[test]
+fn fields_are_separated_by_punctuation() {
+    for source in ["{id}{event.id}", "{id}x:{event.id}"] {
+        assert!(parse(source).is_err(), "{source}");
+    }
+    for separator in "!\"#$&'()*+,-./:;<=>?@[\\]^_`|~".chars() {
+        assert!(parse(&format!("v1{{id}}{separator}{{event.id}}end")).is_ok(), "{separator}");
+    }
+}

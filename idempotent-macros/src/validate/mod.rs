@@ -1,0 +1,15 @@
+//! Checks the parsed function and arguments against each other.
+//!
+//! Validation always produces a [`Handler`] and [`Options`]. Whatever is invalid is reported and left out.
+
+mod each;
+mod handler;
+mod options;
+mod return_type;
+mod rules;
+mod transaction;
+
+pub(crate) use each::Each;
+pub(crate) use handler::{Handler, MutableVariable, Parameter};
+pub(crate) use options::Options;
+pub(crate) use transaction::pool_name;

@@ -1,0 +1,149 @@
+//! Validates the value of each option.
+
+use proc_macro2::Ident;
+use syn::LitStr;
+use syn::ext::IdentExt as _;
+
+use super::each::Each;
+use super::handler::Handler;
+use super::rules;
+use crate::errors::Errors;
+use crate::parse::{Arguments, DurationLiteral, Field, Template};
+use crate::runtime::Runtime;
+
+/// The options that share the last column of the catalog. Users keep snapshots of it, so the order is fixed.
+const CATALOG_OPTIONS: &[&str] = &["occurred_at", "number", "replay", "each"];
+
+pub(crate) struct Options {
+    pub(crate) runtime: Runtime,
+    pub(crate) key: Option<Template>,
+    pub(crate) sender: Option<Template>,
+    pub(crate) fingerprint: Option<Template>,
+    pub(crate) occurred_at: Option<Field>,
+    pub(crate) sequence: Option<Sequence>,
+    pub(crate) retention: DurationLiteral,
+    pub(crate) consumer: String,
+    pub(crate) replay: bool,
+    pub(crate) each: Option<Each>,
+    /// Whether `each` was given, valid or not. Callers then expect a `Batch` instead of an `Outcome`.
+    pub(crate) returns_batch: bool,
+    /// The text of the catalog's last column.
+    pub(crate) catalog_text: String,
+}
+
+pub(crate) struct Sequence {
+    pub(crate) entity: Template,
+    pub(crate) number: Field,
+}
+
+impl Options {
+    pub(crate) fn validate(arguments: &Arguments, handler: &Handler, package: &str, errors: &mut Errors) -> Self {
+        let each = arguments.value("each").and_then(|literal| errors.record(Each::validate(literal, handler)));
+        let variables = match &each {
+            Some(each) => Some(each.variables(handler)),
+            None if arguments.has("each") => None,
+            None => Some(handler.variables.clone()),
+        };
+        let mut values = Values { arguments, variables, errors };
+        let options = Self {
+            runtime: arguments.runtime.clone(),
+            key: values.template("key"),
+            sender: values.template("sender"),
+            fingerprint: values.template("fingerprint"),
+            occurred_at: values.field("occurred_at"),
+            sequence: values.sequence(),
+            retention: values
+                .parse("retention", DurationLiteral::parse_retention)
+                .unwrap_or(DurationLiteral::DEFAULT_RETENTION),
+            consumer: values.consumer(handler, package),
+            replay: arguments.has("replay"),
+            each,
+            returns_batch: arguments.has("each"),
+            catalog_text: catalog_text(arguments),
+        };
+        rules::check(arguments, handler, errors);
+        if let Some(each) = &options.each {
+            options.check_item_is_used(&each.item, arguments, errors);
+        }
+        options
+    }
+
+    /// Rejects options that would make every item after the first look like a redelivery.
+    fn check_item_is_used(&self, item: &Ident, arguments: &Arguments, errors: &mut Errors) {
+        if self.key.as_ref().is_some_and(|key| !key.uses(item)) {
+            let message = format!("`key` must use `{item}`, or every item after the first would be a duplicate");
+            errors.report(arguments.value("key"), message);
+        }
+    }
+}
+
+/// Reads option values. A method returns `None` if the option is absent, or after reporting that it is invalid.
+struct Values<'a> {
+    arguments: &'a Arguments,
+    /// What a field can start with. `None` if `each` is invalid: fields are then skipped to avoid follow-up errors.
+    variables: Option<Vec<Ident>>,
+    errors: &'a mut Errors,
+}
+
+impl Values<'_> {
+    fn parse<T>(&mut self, option: &str, parse: impl FnOnce(&LitStr) -> syn::Result<T>) -> Option<T> {
+        self.errors.record(parse(self.arguments.value(option)?))
+    }
+
+    fn field(&mut self, option: &str) -> Option<Field> {
+        let literal = self.arguments.value(option)?;
+        self.errors.record(Field::parse(&literal.value(), literal.span(), self.variables.as_ref()?))
+    }
+
+    fn template(&mut self, option: &str) -> Option<Template> {
+        let literal = self.arguments.value(option)?;
+        let variables = self.variables.as_ref()?;
+        let template = Template::parse(literal, variables, self.errors)?;
+        if !template.fields.is_empty() {
+            return Some(template);
+        }
+        // Only a sender can be constant, and not if it looks like a field whose braces were forgotten.
+        let field = Field::parse(&template.source, literal.span(), variables).ok();
+        if option == "sender" && field.as_ref().is_none_or(|field| field.steps.is_empty()) {
+            return Some(template);
+        }
+        let example = format!("{{{}}}", field.as_ref().map_or("event.id", |field| &field.source));
+        let message =
+            format!("`{option}` is the same for every message; put a field in braces: `{option} = {example:?}`");
+        self.errors.report(literal, message);
+        None
+    }
+
+    fn sequence(&mut self) -> Option<Sequence> {
+        let entity = self.template("entity");
+        let number = self.field("number");
+        Some(Sequence { entity: entity?, number: number? })
+    }
+
+    fn consumer(&mut self, handler: &Handler, package: &str) -> String {
+        let function = &handler.function.signature.ident;
+        let default = LitStr::new(&format!("{package}.{}", function.unraw()), function.span());
+        let literal = self.arguments.value("consumer").unwrap_or(&default);
+        let consumer = literal.value();
+        if !(1..=128).contains(&consumer.len()) || !consumer.bytes().all(|byte| byte.is_ascii_graphic()) {
+            let message = format!(
+                "the consumer name `{consumer}` must be 1 to 128 visible ASCII characters, as in `consumer = \
+                 \"billing.grant-credit\"`"
+            );
+            self.errors.report(literal, message);
+        }
+        consumer
+    }
+}
+
+fn catalog_text(arguments: &Arguments) -> String {
+    let given = CATALOG_OPTIONS.iter().filter(|option| arguments.has(option));
+    given.map(|option| describe(option, arguments)).collect::<Vec<_>>().join(", ")
+}
+
+fn describe(option: &str, arguments: &Arguments) -> String {
+    match arguments.value(option) {
+        Some(literal) => format!("{option} = {:?}", literal.value()),
+        None => option.to_owned(),
+    }
+}

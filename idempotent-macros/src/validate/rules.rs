@@ -1,0 +1,56 @@
+//! Which options require or exclude each other.
+
+use quote::ToTokens as _;
+
+use super::handler::Handler;
+use crate::errors::Errors;
+use crate::parse::Arguments;
+use crate::syntax::ok_type;
+
+/// Options that apply to the row of a key. A `sequence` alone stores no such row.
+const REQUIRE_KEY: &[&str] = &["retention", "occurred_at", "replay", "fingerprint"];
+
+struct Conflict {
+    option: &'static str,
+    with: &'static str,
+    reason: &'static str,
+}
+
+const CONFLICTS: &[Conflict] = &[
+    Conflict { option: "replay", with: "each", reason: "which returns one value for all items" },
+    Conflict { option: "fingerprint", with: "each", reason: "which cannot reject a single item" },
+];
+
+pub(super) fn check(arguments: &Arguments, handler: &Handler, errors: &mut Errors) {
+    check_key(arguments, handler, errors);
+    for Conflict { option, with, reason } in CONFLICTS {
+        if arguments.has(option) && arguments.has(with) {
+            errors.report(arguments.name(option), format!("`{option}` cannot be used with `{with}`, {reason}"));
+        }
+    }
+    if arguments.has("each")
+        && let Some(claim) = &handler.claim
+    {
+        errors.report(&claim.syntax, "`#[claim]` cannot be used with `each`, which has a claim for every item");
+    }
+    if arguments.has("replay")
+        && let Some(value) = handler.result.clone().as_mut().and_then(ok_type)
+        && value.to_token_stream().to_string().contains('&')
+    {
+        errors.report(value, "`replay` requires an owned value such as `String`, because it is read from the database");
+    }
+}
+
+fn check_key(arguments: &Arguments, handler: &Handler, errors: &mut Errors) {
+    if arguments.has("key") || arguments.has_unknown {
+        return;
+    }
+    if !arguments.has("sequence") {
+        let message = r#"missing `key`; name a field that is the same on every redelivery, as in `key = "{event.id}"`"#;
+        errors.report(&handler.function.signature.ident, message);
+        return;
+    }
+    for option in REQUIRE_KEY.iter().filter_map(|option| arguments.name(option)) {
+        errors.report(option, format!("`{option}` requires `key`"));
+    }
+}

@@ -1,0 +1,24 @@
+//! Unusual handlers that must compile without warnings. They share one binary, because linking is the slow part.
+
+#![deny(warnings)]
+#![allow(dead_code, unreachable_pub, reason = "most of this code only has to compile")]
+#![allow(clippy::all, clippy::pedantic, reason = "unusual on purpose; `strict_lints.rs` covers Clippy")]
+
+mod aliases;
+mod async_trait;
+mod borrowed_result;
+mod cfg_on_parameters;
+mod drop_order;
+mod exits;
+mod facade;
+mod generics;
+mod impl_trait_in_result;
+mod macro_rules;
+mod no_implicit_prelude;
+mod other_attributes;
+mod patterns;
+mod raw_identifiers;
+mod receivers;
+mod shadowed_names;
+mod spawned;
+mod traits;

@@ -1,4 +1,4 @@
-//! The claim on a message.
+//! The identity of a message and the options for delivering it.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -6,228 +6,358 @@ use std::time::Duration;
 use sha2::{Digest as _, Sha256};
 
 use crate::error::Error;
-use crate::key::{self, KeyPart, MAX_KEY, MAX_SENDER};
-use crate::timestamp::{Number, Timestamp};
+use crate::key::{
+    Comparison, FilledTemplate, Fingerprint, FingerprintPart, KeyPart, MAX_KEY_LEN, MAX_SENDER_LEN, to_hex,
+};
+use crate::timestamp::{EventTime, Number, NumberKind, OccurredAt};
 
-/// Who processes a message, who sent it, and its key: whoever inserts this first does the work.
+const DEFAULT_RETENTION: Duration = Duration::from_hours(7 * 24);
+const MAX_CONSUMER_LEN: usize = 128;
+
+/// Identifies a message by consumer, sender and key.
 ///
-/// `#[idempotent]` makes one for each delivery. Make one yourself to work without the attribute, with
-/// [`deliver`](crate::deliver()), or in a transaction of your own, with [`insert`](Self::insert).
+/// A claim is stored as a row, and the transaction that inserts the row processes the message.
+///
+/// `#[idempotent]` builds a claim for each delivery. To work without the attribute, build one and pass it to
+/// [`deliver`](crate::deliver()). The builder methods do not fail: an invalid value is reported when the claim is
+/// delivered, before the handler runs.
 #[derive(Clone, Debug)]
 pub struct Claim {
     pub(crate) consumer: &'static str,
-    /// In stored form; empty where none is told.
+    /// The encoded sender. Empty by default, which is also how it is stored.
     pub(crate) sender: String,
-    /// The sender where it is the same for all messages, for metrics.
+    /// The `sender` label for metrics. Set only for a constant sender, to keep the number of series bounded.
     pub(crate) label: &'static str,
-    /// In stored form; empty where the number alone decides.
+    /// The encoded key. Empty if the message is identified by its position alone.
     pub(crate) key: String,
     pub(crate) retention: Duration,
-    pub(crate) fingerprint: Option<Vec<u8>>,
-    /// In microseconds since 1970.
+    /// Boxed because most claims have none, and a batch holds many claims.
+    pub(crate) fingerprint: Option<Box<Fingerprint>>,
+    /// Microseconds since the Unix epoch.
     pub(crate) occurred_at: Option<i64>,
     pub(crate) position: Option<Position>,
-    /// Which item of a batch it is for.
+    /// The message's index in its batch, for error messages.
     pub(crate) index: Option<usize>,
+    /// The first invalid value that a builder method was given.
     pub(crate) validation_error: Option<ValidationError>,
 }
 
-/// The place of a message in the order of its entity.
+/// A message's position in the sequence of its entity.
 #[derive(Clone, Debug)]
 pub(crate) struct Position {
-    /// In stored form.
+    /// The encoded entity.
     pub(crate) entity: String,
     pub(crate) number: i64,
+    /// Whether `number` is a time in microseconds.
+    pub(crate) is_timestamp: bool,
 }
 
-/// Why a claim is refused before anything is done. It is told when the claim is used, so that making one is one
-/// expression.
+/// A cloneable form of the [`Error`] variants with the same names.
 #[derive(Clone, Debug)]
 pub(crate) enum ValidationError {
-    /// The part that is absent, empty or blank.
-    Missing(String),
-    Consumer,
-    Number,
+    MissingKey { part: String },
+    InvalidConsumer,
+    InvalidNumber,
+    InvalidTimestamp,
+    NumberTooLarge,
 }
 
 impl Claim {
-    /// Claims for `consumer` the message with this key; a tuple is a key of several parts. Claims are kept for a week
-    /// unless [`retention`](Self::retention) says otherwise.
+    /// Creates a claim on the message with this key.
+    ///
+    /// A single value gives the same key as the template `"{a}"`, and a tuple the same as `"{a}:{b}"`. For any other
+    /// template, pass a [`Template`](crate::Template).
     ///
     /// ```
-    /// # fn main() -> sqlx::Result<()> {
     /// use idempotent_runtime::Claim;
     ///
-    /// // The same message as `#[idempotent(key = "{event.id}:{event.part}", sender = "stripe")]` sees.
+    /// // Matches `key = "{event.id}:{event.part}", sender = "stripe"`.
     /// let claim = Claim::new("billing.grant-credit", ("evt_1", 2))?.sender("stripe");
-    /// # Ok(())
-    /// # }
+    /// # Ok::<(), sqlx::Error>(())
     /// ```
     ///
     /// # Errors
     ///
-    /// [`Error::MissingKey`] where a part is absent, empty or blank, and [`Error::InvalidConsumer`].
+    /// Returns [`Error::MissingKey`] if a part of the key is absent or blank, and [`Error::InvalidConsumer`] unless
+    /// `consumer` is 1 to 128 visible ASCII characters.
     pub fn new(consumer: &'static str, key: impl KeyPart) -> sqlx::Result<Self> {
-        let parts = key.key_parts();
-        Self::without_key(consumer).with_key(key::template_of("{key}", parts.len()), &parts).checked()
+        Self::without_key(consumer).set_key(&key.__template("{key}")).validate()
     }
 
-    /// Claims the place of a message in the order of its entity, by its number alone: an offset of a partition, say.
+    /// Creates a claim without a key, for a message that is identified by its number, such as a partition offset.
     ///
     /// # Errors
     ///
-    /// [`Error::MissingKey`], [`Error::NumberTooLarge`] and [`Error::InvalidConsumer`].
+    /// Returns [`Error::MissingKey`] if a part of the entity is absent or blank, [`Error::NumberTooLarge`] or
+    /// [`Error::InvalidNumber`] if the number cannot be stored, and [`Error::InvalidConsumer`] as [`new`](Self::new)
+    /// does.
     pub fn in_sequence(consumer: &'static str, entity: impl KeyPart, number: impl Number) -> sqlx::Result<Self> {
-        Self::without_key(consumer).sequence(entity, number).checked()
+        Self::without_key(consumer).sequence(entity, number).validate()
     }
 
-    fn checked(self) -> sqlx::Result<Self> {
-        self.validation_error().map_or(Ok(self), |error| Err(error.into()))
-    }
-
-    pub(crate) fn without_key(consumer: &'static str) -> Self {
-        let valid = (1..=128).contains(&consumer.len()) && consumer.bytes().all(|byte| byte.is_ascii_graphic());
-        Self {
-            consumer,
-            sender: String::new(),
-            label: "",
-            key: String::new(),
-            retention: Duration::from_hours(7 * 24),
-            fingerprint: None,
-            occurred_at: None,
-            position: None,
-            index: None,
-            validation_error: (!valid).then_some(ValidationError::Consumer),
-        }
-    }
-
-    /// Ids are unique only within their sender: a provider, a queue, a tenant.
+    /// Sets the scope in which the key is unique, such as a provider, a queue or a tenant.
     #[must_use]
     pub fn sender(self, sender: impl KeyPart) -> Self {
-        let parts = sender.key_parts();
-        self.with_sender(key::template_of("{sender}", parts.len()), &parts)
+        self.set_sender(&sender.__template("{sender}"))
     }
 
-    /// How long the claim is kept. It has to be longer than the sender's last redelivery.
+    /// Sets the minimum time to keep the claim. The default is seven days.
+    ///
+    /// It must be longer than the period in which the sender may redeliver the message.
     #[must_use]
     pub fn retention(mut self, retention: Duration) -> Self {
         self.retention = retention;
         self
     }
 
-    /// When the producer says that the message came into being. One that is older than the retention and has no claim
-    /// is refused with [`Error::Expired`], because it may have been processed and purged.
+    /// Sets the event's creation time, according to its producer.
+    ///
+    /// A message that is older than the retention and has no claim fails with [`Error::Expired`], because it may have
+    /// been processed and its claim purged.
+    ///
+    /// `time` is a [`Timestamp`](crate::Timestamp) or an `Option` of one. With the `json` feature, it can also be a
+    /// `serde_json::Value` that holds Unix seconds or RFC 3339 text. `None` and `null` skip the age check; any other
+    /// JSON fails with [`Error::InvalidTimestamp`].
     #[must_use]
-    pub fn occurred_at(mut self, time: impl Timestamp) -> Self {
-        self.occurred_at = Some(time.unix_micros());
-        self
-    }
-
-    /// Runs the message only if its number is above the last one that was applied to the same entity.
-    #[must_use]
-    pub fn sequence(self, entity: impl KeyPart, number: impl Number) -> Self {
-        let parts = entity.key_parts();
-        self.with_entity(key::template_of("{entity}", parts.len()), &parts).number(number)
-    }
-
-    /// What the message says. The same key with another fingerprint is refused with [`Error::FingerprintMismatch`].
-    /// Parts may be absent here.
-    #[must_use]
-    pub fn fingerprint(self, content: impl KeyPart) -> Self {
-        let parts = content.key_parts();
-        self.with_fingerprint(key::template_of("{content}", parts.len()), &parts)
-    }
-
-    /// The number beside the entity.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn number(mut self, number: impl Number) -> Self {
-        match (number.number(), &mut self.position) {
-            (Some(number), Some(position)) => position.number = number,
-            _ => self.validation_error = self.validation_error.or(Some(ValidationError::Number)),
+    #[expect(clippy::needless_pass_by_value, reason = "references implement the trait too")]
+    pub fn occurred_at(mut self, time: impl OccurredAt) -> Self {
+        match time.event_time() {
+            EventTime::Micros(micros) => self.occurred_at = Some(micros),
+            EventTime::Absent => self.occurred_at = None,
+            EventTime::Invalid => self.invalidate(ValidationError::InvalidTimestamp),
         }
         self
     }
 
-    pub(crate) fn with_key(mut self, template: &str, parts: &[Option<Cow<'_, str>>]) -> Self {
-        self.key = self.filled(template, parts, MAX_KEY);
+    /// Runs the message only if its number is greater than the last one applied to the same entity.
+    ///
+    /// `number` is an integer that fits `i64`, a timestamp, or, with the `json` feature, a `serde_json::Value` that
+    /// holds an integer. `None` and any other JSON fail with [`Error::InvalidNumber`].
+    #[must_use]
+    pub fn sequence(self, entity: impl KeyPart, number: impl Number) -> Self {
+        self.set_entity(&entity.__template("{entity}")).number(number)
+    }
+
+    /// Stores a digest of the message's content, so that reusing the key for different content fails with
+    /// [`Error::FingerprintMismatch`].
+    ///
+    /// `content` is any [`KeyPart`], and may be absent or blank.
+    ///
+    /// # Changing a fingerprint
+    ///
+    /// A stored fingerprint is compared only if it covers the same fields:
+    ///
+    /// - it has the same template;
+    /// - its template differs only because handler parameters were renamed, and not moved; or
+    /// - one side is a plain value or tuple, and the other has the corresponding form, `"{a}"` or `"{a}:{b}"`.
+    ///
+    /// Otherwise the message is a duplicate, and a warning is logged unless the digests happen to be equal.
+    ///
+    /// Replacing a parameter or a plain value with one that means something else looks like a rename. Add a prefix
+    /// such as `"v2:{amount}"` when you do that, so that retries of earlier requests are not rejected.
+    #[must_use]
+    #[expect(clippy::needless_pass_by_value, reason = "references implement the trait too")]
+    pub fn fingerprint(mut self, content: impl FingerprintPart) -> Self {
+        self.fingerprint = Some(Box::new(Fingerprint::of_value(content.as_key_part())));
         self
     }
 
-    pub(crate) fn with_sender(mut self, template: &str, parts: &[Option<Cow<'_, str>>]) -> Self {
-        self.sender = self.filled(template, parts, MAX_SENDER);
+    /// Returns a UUID that is the same on every delivery of this message, to send to other services.
+    ///
+    /// Use a different `purpose` for each call that one handler makes.
+    #[must_use]
+    pub fn idempotency_key(&self, purpose: &str) -> String {
+        let mut hasher = Sha256::new();
+        // The length prefix keeps ("ab", "c") distinct from ("a", "bc").
+        let mut write = |field: &str| {
+            hasher.update((field.len() as u64).to_be_bytes());
+            hasher.update(field);
+        };
+        write(self.consumer);
+        write(&self.sender);
+        write(&self.key);
+        write(purpose);
+        if self.key.is_empty()
+            && let Some(position) = &self.position
+        {
+            write(&position.entity);
+            write(&position.number.to_string());
+        }
+
+        let mut bytes: [u8; 32] = hasher.finalize().into();
+        bytes[6] = bytes[6] & 0x0F | 0x80; // UUID version 8 (custom)
+        bytes[8] = bytes[8] & 0x3F | 0x80; // RFC 9562 variant
+        let groups = [&bytes[..4], &bytes[4..6], &bytes[6..8], &bytes[8..10], &bytes[10..16]];
+        groups.map(to_hex).join("-")
+    }
+}
+
+// Construction steps shared with `#[idempotent]`.
+impl Claim {
+    pub(crate) fn without_key(consumer: &'static str) -> Self {
+        let is_valid =
+            (1..=MAX_CONSUMER_LEN).contains(&consumer.len()) && consumer.bytes().all(|byte| byte.is_ascii_graphic());
+        Self {
+            consumer,
+            sender: String::new(),
+            label: "",
+            key: String::new(),
+            retention: DEFAULT_RETENTION,
+            fingerprint: None,
+            occurred_at: None,
+            position: None,
+            index: None,
+            validation_error: (!is_valid).then_some(ValidationError::InvalidConsumer),
+        }
+    }
+
+    pub(crate) fn fill_key(self, template: &str, values: &[&dyn KeyPart]) -> Self {
+        self.set_key(&fill(template, values))
+    }
+
+    pub(crate) fn fill_sender(self, template: &str, values: &[&dyn KeyPart]) -> Self {
+        self.set_sender(&fill(template, values))
+    }
+
+    pub(crate) fn fill_entity(self, template: &str, values: &[&dyn KeyPart]) -> Self {
+        self.set_entity(&fill(template, values))
+    }
+
+    /// Sets the fingerprint. `parameters` lists the handler's parameter names in order.
+    pub(crate) fn fill_fingerprint(
+        mut self,
+        template: &str,
+        values: &[&dyn FingerprintPart],
+        parameters: &[&str],
+    ) -> Self {
+        let values: Vec<_> = values.iter().map(|&value| value.as_key_part()).collect();
+        self.fingerprint = Some(Box::new(Fingerprint::of_template(&fill(template, &values), parameters)));
         self
     }
 
-    pub(crate) fn with_entity(mut self, template: &str, parts: &[Option<Cow<'_, str>>]) -> Self {
-        self.position = Some(Position { entity: self.filled(template, parts, MAX_KEY), number: 0 });
+    /// Sets the sequence number. The entity must already be set.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn number(mut self, number: impl Number) -> Self {
+        let kind = number.kind();
+        match (number.number(), &mut self.position) {
+            (Some(number), Some(position)) => {
+                position.number = number;
+                position.is_timestamp = kind == NumberKind::Timestamp;
+            }
+            (None, _) if kind == NumberKind::Integer => self.invalidate(ValidationError::NumberTooLarge),
+            _ => self.invalidate(ValidationError::InvalidNumber),
+        }
         self
     }
 
-    pub(crate) fn with_fingerprint(mut self, template: &str, parts: &[Option<Cow<'_, str>>]) -> Self {
-        self.fingerprint = Some(key::fingerprint(template, parts));
+    fn set_key(mut self, template: &FilledTemplate<'_>) -> Self {
+        self.key = self.encode(template, MAX_KEY_LEN);
         self
     }
 
-    fn filled(&mut self, template: &str, parts: &[Option<Cow<'_, str>>], limit: usize) -> String {
-        key::fill(template, parts, limit).unwrap_or_else(|part| {
-            self.validation_error.get_or_insert(ValidationError::Missing(part.to_owned()));
+    fn set_sender(mut self, template: &FilledTemplate<'_>) -> Self {
+        self.sender = self.encode(template, MAX_SENDER_LEN);
+        self
+    }
+
+    fn set_entity(mut self, template: &FilledTemplate<'_>) -> Self {
+        let entity = self.encode(template, MAX_KEY_LEN);
+        self.position = Some(Position { entity, number: 0, is_timestamp: false });
+        self
+    }
+
+    /// Encodes a template, or invalidates the claim if a part is missing.
+    fn encode(&mut self, template: &FilledTemplate<'_>, max_len: usize) -> String {
+        template.to_key(max_len).unwrap_or_else(|part| {
+            self.invalidate(ValidationError::MissingKey { part: part.to_owned() });
             String::new()
         })
     }
 
-    /// Returns the fingerprint to store with this claim.
-    pub(crate) fn stored_fingerprint(&self) -> Option<&[u8]> {
-        self.fingerprint.as_deref()
+    fn invalidate(&mut self, error: ValidationError) {
+        self.validation_error.get_or_insert(error);
     }
 
-    /// Returns whether a stored fingerprint is known to belong to different content.
-    pub(crate) fn fingerprint_conflicts_with(&self, stored: &[u8]) -> bool {
-        self.fingerprint.as_ref().is_some_and(|fingerprint| key::contradicts(fingerprint, stored))
+    fn validate(self) -> sqlx::Result<Self> {
+        match self.validation_error() {
+            Some(error) => Err(error.into()),
+            None => Ok(self),
+        }
     }
+}
 
-    /// What makes two claims the same one.
+// Accessors for the pipeline and the stores.
+impl Claim {
+    /// Returns the consumer, sender and key, which identify the claim's row.
     pub(crate) fn identity(&self) -> (&str, &str, &str) {
         (self.consumer, &self.sender, &self.key)
     }
 
-    /// Whose order a message has to keep.
+    /// Returns the consumer, sender and entity, which identify the message's sequence.
     pub(crate) fn entity(&self) -> (&str, &str, Option<&str>) {
         (self.consumer, &self.sender, self.position.as_ref().map(|position| &*position.entity))
     }
 
-    /// The retention in microseconds, within the dates that databases know.
+    /// Returns the retention in microseconds, capped so that every database can represent the expiry date.
     pub(crate) fn retention_micros(&self) -> i64 {
         const CENTURY: i64 = 100 * 365 * 24 * 60 * 60 * 1_000_000;
         i64::try_from(self.retention.as_micros()).map_or(CENTURY, |micros| micros.min(CENTURY))
     }
 
-    /// Why this claim is refused, if it is.
+    /// Returns the fingerprint to store with this claim.
+    pub(crate) fn stored_fingerprint(&self) -> Option<&[u8]> {
+        self.fingerprint.as_deref().map(Fingerprint::as_bytes)
+    }
+
+    /// Returns whether a stored fingerprint is known to belong to different content. Logs a warning if that is unknown.
+    pub(crate) fn fingerprint_conflicts_with(&self, stored: &[u8]) -> bool {
+        let Some(fingerprint) = &self.fingerprint else { return false };
+        let comparison = fingerprint.compare(stored);
+        if comparison == Comparison::Incomparable {
+            tracing::warn!(
+                consumer = self.consumer,
+                sender = self.sender,
+                key = self.key,
+                "the stored fingerprint cannot be compared, because a different template or release wrote it; \
+                 treating the message as a duplicate"
+            );
+        }
+        comparison == Comparison::Different
+    }
+
+    /// Returns the reason why this claim cannot be delivered, if any.
     pub(crate) fn validation_error(&self) -> Option<Error> {
         let consumer = self.consumer;
         Some(match self.validation_error.clone()? {
-            ValidationError::Missing(part) => Error::MissingKey { consumer, part, index: self.index },
-            ValidationError::Consumer => Error::InvalidConsumer { consumer },
-            ValidationError::Number => Error::NumberTooLarge { consumer },
+            ValidationError::MissingKey { part } => Error::MissingKey { consumer, part, index: self.index },
+            ValidationError::InvalidConsumer => Error::InvalidConsumer { consumer },
+            ValidationError::InvalidNumber => Error::InvalidNumber { consumer },
+            ValidationError::InvalidTimestamp => Error::InvalidTimestamp { consumer },
+            ValidationError::NumberTooLarge => Error::NumberTooLarge { consumer },
         })
     }
+}
 
-    /// A UUID for other services that is the same on every redelivery of this message. `purpose` tells the calls of one
-    /// handler apart.
-    #[must_use]
-    pub fn idempotency_key(&self, purpose: &str) -> String {
-        let mut hash = Sha256::new();
-        let position = self.position.iter().flat_map(|position| [position.entity.clone(), position.number.to_string()]);
-        let own = [self.consumer, &self.sender, &self.key, purpose].map(str::to_owned);
-        for part in own.into_iter().chain(position.filter(|_| self.key.is_empty())) {
-            // With its length before it, so that no two tuples of parts are the same bytes.
-            hash.update((part.len() as u64).to_be_bytes());
-            hash.update(part);
-        }
-        let mut bytes: [u8; 32] = hash.finalize().into();
-        bytes[6] = bytes[6] & 0x0F | 0x80; // version 8: made by a scheme of one's own
-        bytes[8] = bytes[8] & 0x3F | 0x80;
-        let groups = [&bytes[..4], &bytes[4..6], &bytes[6..8], &bytes[8..10], &bytes[10..16]];
-        groups.map(key::hexadecimal).join("-")
+fn fill<'a>(template: &'a str, values: &[&'a dyn KeyPart]) -> FilledTemplate<'a> {
+    FilledTemplate { source: template, parts: values.iter().map(|&value| value.__part()).collect() }
+}
+
+// Adapters for callers that have already converted their parts to text.
+impl Claim {
+    pub(crate) fn with_key(self, template: &str, parts: &[Option<Cow<'_, str>>]) -> Self {
+        self.fill_key(template, &parts.iter().map(|part| part as _).collect::<Vec<_>>())
+    }
+
+    pub(crate) fn with_sender(self, template: &str, parts: &[Option<Cow<'_, str>>]) -> Self {
+        self.fill_sender(template, &parts.iter().map(|part| part as _).collect::<Vec<_>>())
+    }
+
+    pub(crate) fn with_entity(self, template: &str, parts: &[Option<Cow<'_, str>>]) -> Self {
+        self.fill_entity(template, &parts.iter().map(|part| part as _).collect::<Vec<_>>())
+    }
+
+    pub(crate) fn with_fingerprint(self, template: &str, parts: &[Option<Cow<'_, str>>]) -> Self {
+        self.fill_fingerprint(template, &parts.iter().map(|part| part as _).collect::<Vec<_>>(), &[])
     }
 }

@@ -2,71 +2,181 @@
 
 use std::error::Error as StdError;
 
-use sqlx::error::DatabaseError;
+use sqlx::error::{BoxDynError, DatabaseError};
 
 use crate::error::{Error, causes, database_error};
 
-/// What to do with a message whose delivery ended in an error.
+/// What to do with a message whose delivery failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Disposition {
-    /// Deliver it again, after a pause: the same may succeed.
+    /// Redeliver the message after a backoff. It may succeed later.
     Retry,
-    /// Put it aside for a person: the same would fail again.
+    /// Move the message to a dead-letter queue. Redelivering it will not help.
     DeadLetter,
 }
 
 impl Disposition {
-    /// Decides by the error and its sources.
+    /// Classifies an error by inspecting it and its sources.
     ///
-    /// A dead letter is what the message itself is to blame for: this library's [`MissingKey`](Error::MissingKey),
-    /// [`Expired`](Error::Expired), [`FingerprintMismatch`](Error::FingerprintMismatch) and the like, values that cannot be
-    /// encoded, decoded or stored, and rows that a unique key or a CHECK refuses. Everything else is retried: what the
-    /// database or the network is to blame for, `RowNotFound` and foreign keys, since the row may come later, and errors
-    /// of your own.
+    /// Only these errors are [`DeadLetter`](Self::DeadLetter):
     ///
-    /// `#[error(transparent)]` of `thiserror` hides a `sqlx::Error` from `source`, and with it what could not be decoded.
-    /// Give the variant a text of its own.
+    /// - errors marked with [`dead_letter`];
+    /// - this library's permanent errors, such as [`MissingKey`](Error::MissingKey), [`Expired`](Error::Expired) and
+    ///   [`FingerprintMismatch`](Error::FingerprintMismatch);
+    /// - [`sqlx::Error::Encode`] for a bound value, and [`sqlx::Error::Decode`], unless `#[error(transparent)]` hides
+    ///   the variant;
+    /// - values that the database rejects with one of the codes below.
+    ///
+    /// | the value | PostgreSQL | MySQL, MariaDB | SQLite |
+    /// |---|---|---|---|
+    /// | is too long | 22001; 54000 with an index name | 1406 | `TOOBIG` |
+    /// | is malformed for its type | 22007, 22008, 22009, 22021, 22P02, 22P05 | 1265, 1366, 3140 | `MISMATCH`, `CONSTRAINT_DATATYPE` |
+    /// | fails a `CHECK` | 23514 with a constraint name | 3819, 4025 | `CONSTRAINT_CHECK` |
+    ///
+    /// Everything else is [`Retry`](Self::Retry), so that an outage or a bad deploy does not drain a queue into its dead
+    /// letters. That includes errors that a valid message can also get:
+    ///
+    /// | error | possible cause |
+    /// |---|---|
+    /// | unique violation | another message created the same row concurrently |
+    /// | foreign key violation, `RowNotFound` | an earlier message has not arrived yet |
+    /// | `NOT NULL` violation | a migration added a column that the handler does not set yet |
+    /// | numeric overflow | a generated id or a counter outgrew its column |
+    /// | `ColumnDecode` | the handler's query selects the wrong type |
+    ///
+    /// Give every consumer an attempt limit, and use [`dead_letter`] where you know that such an error is permanent.
     #[must_use]
     pub fn of(error: &(dyn StdError + 'static)) -> Self {
-        let is_permanent = match Error::find(error) {
-            Some(own) => matches!(
-                own,
-                Error::MissingKey { .. }
-                    | Error::Expired { .. }
-                    | Error::FingerprintMismatch { .. }
-                    | Error::TransactionLost { claim_kept: true, .. }
-                    | Error::NumberTooLarge { .. }
-                    | Error::ValueTooLarge { .. }
-            ),
-            None => causes(error).any(|cause| {
-                use sqlx::Error::{ColumnDecode, Decode, Encode};
-                matches!(cause.downcast_ref(), Some(ColumnDecode { .. } | Decode(_) | Encode(_)))
-                    || database_error(cause).is_some_and(is_about_data)
-            }),
-        };
+        // The outermost recognized error decides.
+        let is_permanent = causes(error).find_map(is_permanent).unwrap_or(false);
         if is_permanent { Self::DeadLetter } else { Self::Retry }
     }
 }
 
-/// Whether the database refuses a value for what it is. A foreign key is another matter: the message that has to come
-/// first may be late.
-fn is_about_data(error: &dyn DatabaseError) -> bool {
-    // MySQL's own codes where SQLSTATE does not say so: too large, truncated, incorrect, refused by a CHECK.
-    #[cfg(feature = "mysql")]
-    if matches!(
-        error.try_downcast_ref().map(sqlx::mysql::MySqlDatabaseError::number),
-        Some(1153 | 1265 | 1366 | 3819 | 4025)
-    ) {
-        return true;
+/// Marks an error or a description as permanent, so that [`Disposition::of`] returns `DeadLetter` for it.
+///
+/// The result is a [`sqlx::Error`], which every handler's error type converts from. The mark is found through `anyhow`,
+/// boxes and `#[error(transparent)]`. The error's text and its sources are preserved.
+///
+/// ```
+/// use idempotent_runtime::{Disposition, dead_letter};
+///
+/// fn parse_cents(text: &str) -> sqlx::Result<u64> {
+///     let cents = text.parse().map_err(dead_letter)?;
+///     if cents == 0 {
+///         return Err(dead_letter("the amount must not be zero"));
+///     }
+///     Ok(cents)
+/// }
+///
+/// assert_eq!(Disposition::of(&parse_cents("ten").unwrap_err()), Disposition::DeadLetter);
+/// ```
+#[must_use]
+pub fn dead_letter(error: impl Into<Box<dyn StdError + Send + Sync>>) -> sqlx::Error {
+    // `#[error(transparent)]` removes the `sqlx::Error` from the chain of sources, so the mark has to be its source.
+    sqlx::Error::Decode(Box::new(PermanentError(error.into())))
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+struct PermanentError(BoxDynError);
+
+/// Classifies one error in a chain of sources. Returns `None` to leave the decision to its source.
+fn is_permanent(error: &(dyn StdError + 'static)) -> Option<bool> {
+    if error.is::<PermanentError>() {
+        return Some(true);
     }
-    let code = error.code().unwrap_or_default();
-    let refused = if code.len() == 5 {
-        // SQLSTATE: data exception, integrity constraint violation, limit exceeded.
-        ["22", "23", "54"].iter().any(|class| code.starts_with(class))
-    } else {
-        // SQLite's own codes: too big, constraint, mismatch.
-        code.parse::<u32>().is_ok_and(|code| matches!(code & 0xFF, 18..=20))
-    };
-    // What ON DELETE RESTRICT says on PostgreSQL from 18 on, and on SQLite, where triggers of the application say it too.
-    refused && !error.is_foreign_key_violation() && !["23001", "1811"].contains(&&*code)
+    if let Some(error) = error.downcast_ref() {
+        return Some(is_permanent_library_error(error));
+    }
+    if let Some(error) = database_error(error) {
+        return Some(error.try_downcast_ref().map_or_else(|| is_rejected_value(error), is_permanent_library_error));
+    }
+    match error.downcast_ref()? {
+        // `replay` could not serialize the return value. If the type is at fault, every message fails this way.
+        #[cfg(feature = "replay")]
+        sqlx::Error::Encode(source) if source.is::<serde_json::Error>() => Some(false),
+        // Applications return `Decode` for a payload that they cannot parse. A query reports `ColumnDecode` instead.
+        sqlx::Error::Decode(_) | sqlx::Error::Encode(_) => Some(true),
+        sqlx::Error::ColumnDecode { .. } => Some(false),
+        _ => None,
+    }
+}
+
+fn is_permanent_library_error(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::MissingKey { .. }
+            | Error::Expired { .. }
+            | Error::FingerprintMismatch { .. }
+            | Error::InvalidNumber { .. }
+            | Error::InvalidTimestamp { .. }
+            | Error::TransactionLost { claim_kept: true, .. }
+            | Error::NumberTooLarge { .. }
+            | Error::ValueTooLarge { .. }
+    )
+}
+
+/// Returns whether the database rejected a value as too long, malformed or failing a `CHECK`.
+fn is_rejected_value(error: &dyn DatabaseError) -> bool {
+    #[cfg(feature = "mysql")]
+    if let Some(error) = error.try_downcast_ref() {
+        return is_rejected_by_mysql(error);
+    }
+    #[cfg(feature = "sqlite")]
+    if let Some(error) = error.try_downcast_ref() {
+        return is_rejected_by_sqlite(error);
+    }
+    is_rejected_by_postgres(error)
+}
+
+fn is_rejected_by_postgres(error: &dyn DatabaseError) -> bool {
+    const INVALID_VALUE: [&str; 7] = [
+        "22001", // string_data_right_truncation
+        "22007", // invalid_datetime_format
+        "22008", // datetime_field_overflow
+        "22009", // invalid_time_zone_displacement_value
+        "22021", // character_not_in_repertoire, such as NUL in text
+        "22P02", // invalid_text_representation
+        "22P05", // untranslatable_character, such as \u0000 in jsonb
+    ];
+    const CHECK_VIOLATION: &str = "23514";
+    const PROGRAM_LIMIT_EXCEEDED: &str = "54000";
+
+    match &*error.code().unwrap_or_default() {
+        // A missing partition and the wraparound stop use these codes too, but name no constraint or index.
+        CHECK_VIOLATION | PROGRAM_LIMIT_EXCEEDED => error.constraint().is_some(),
+        code => INVALID_VALUE.contains(&code),
+    }
+}
+
+/// Uses error numbers, because MySQL's SQLSTATEs are too coarse: an ambiguous column is an "integrity violation".
+#[cfg(feature = "mysql")]
+fn is_rejected_by_mysql(error: &sqlx::mysql::MySqlDatabaseError) -> bool {
+    // ER_TRUNCATED_WRONG_VALUE (1292) is left out: comparing a text column with a number raises it for unrelated rows.
+    const INVALID_VALUE: [u16; 5] = [
+        1265, // WARN_DATA_TRUNCATED
+        1366, // ER_TRUNCATED_WRONG_VALUE_FOR_FIELD
+        1406, // ER_DATA_TOO_LONG
+        3140, // ER_INVALID_JSON_TEXT
+        3819, // ER_CHECK_CONSTRAINT_VIOLATED
+    ];
+    // MySQL uses this number for an unrelated error with a different SQLSTATE.
+    const MARIADB_CONSTRAINT_FAILED: u16 = 4025;
+
+    match error.number() {
+        MARIADB_CONSTRAINT_FAILED => error.code() == Some("23000"),
+        number => INVALID_VALUE.contains(&number),
+    }
+}
+
+#[cfg(feature = "sqlite")]
+fn is_rejected_by_sqlite(error: &sqlx::sqlite::SqliteError) -> bool {
+    const INVALID_VALUE: [&str; 4] = [
+        "18",   // SQLITE_TOOBIG
+        "20",   // SQLITE_MISMATCH
+        "275",  // SQLITE_CONSTRAINT_CHECK
+        "3091", // SQLITE_CONSTRAINT_DATATYPE
+    ];
+    error.code().is_some_and(|code| INVALID_VALUE.contains(&&*code))
 }

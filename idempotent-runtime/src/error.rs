@@ -95,6 +95,22 @@ pub enum Error {
         /// Who would have processed the message.
         consumer: &'static str,
     },
+    /// The `number` of a `sequence` is `None`, or JSON of the wrong type.
+    #[error(
+        "`{consumer}` cannot order the message: its sequence number is absent or invalid (expected an integer, or a time read with `JsonExt`)"
+    )]
+    InvalidNumber {
+        /// The consumer that rejected the message.
+        consumer: &'static str,
+    },
+    /// `occurred_at` is a JSON value that is not a timestamp.
+    #[error(
+        "`{consumer}` cannot read the message's `occurred_at`: expected RFC 3339 text or Unix seconds (for milliseconds, use `JsonExt::timestamp_millis`)"
+    )]
+    InvalidTimestamp {
+        /// The consumer that rejected the message.
+        consumer: &'static str,
+    },
     /// What the handler returned is too large to be stored for `replay`. Its work was rolled back.
     #[error("the value to replay has {bytes} bytes, and 1 MiB is stored at most: return less, or an id of it")]
     ValueTooLarge {

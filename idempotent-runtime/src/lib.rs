@@ -1,5 +1,8 @@
-//! Runs the handler of a message once per key: the claim on the message and the handler's work commit in one sqlx
-//! transaction.
+//! Makes an async message handler safe to call again with the same message.
+//!
+//! Each delivery inserts a *claim*, a row that identifies the message, and runs the handler in the same sqlx
+//! transaction. The claim and the handler's writes commit together, and a redelivery finds the claim and is skipped.
+//! Effects outside the transaction, such as HTTP calls, happen at least once.
 //!
 //! ```
 //! # #[cfg(feature = "sqlite")]
@@ -23,7 +26,7 @@
 //! }
 //!
 //! async fn on_message(pool: &SqlitePool, event: &CreditGranted) -> sqlx::Result<()> {
-//!     // Callers pass the pool where the transaction was.
+//!     // The macro replaces the transaction parameter with a pool.
 //!     match grant_credit(pool, event).await? {
 //!         Outcome::Processed(()) => println!("done"),
 //!         _ => println!("an earlier delivery did the work"),
@@ -33,28 +36,57 @@
 //! # }
 //! ```
 //!
-//! | for | use |
+//! | to | use |
 //! |---|---|
-//! | handlers | [`#[idempotent]`](macro@idempotent), whose page has all options |
-//! | without the attribute | [`deliver`](deliver()), [`replay`](replay()), [`deliver_each`], [`Claim`] |
-//! | at the start | [`migrate`], [`purge_every`] |
-//! | errors | [`Error`], [`Disposition::of`] |
-//! | tests | [`testing::check`], [`catalog`](catalog()) |
-//! | before production | the [`guide`] |
+//! | write a handler | [`#[idempotent]`](macro@idempotent), which documents every option |
+//! | work without the attribute | [`Claim`], [`deliver`](deliver()), [`replay`](replay()), [`deliver_each`] |
+//! | create the tables and delete expired claims | [`migrate`], [`purge_every`] |
+//! | handle errors | [`Error`], [`Disposition::of`], [`dead_letter`] |
+//! | test handlers | [`testing::check`], [`catalog`](catalog()) |
+//! | prepare for production | the [`guide`] |
+//!
+//! # How a delivery works
+//!
+//! 1. **Begin** a transaction on a connection from the pool.
+//! 2. **Claim** the message by inserting its consumer (the handler's name), sender and key. These are the table's
+//!    primary key, so a concurrent delivery waits. If a committed claim exists, the outcome is [`Outcome::Duplicate`].
+//! 3. **Run** the handler. If it returns `Err` or panics, the transaction rolls back, and a redelivery runs it again.
+//! 4. **Commit**, and only then return [`Outcome::Processed`].
+//!
+//! A successful `COMMIT` is not enough for `Processed`. If the handler ignored an error that rolled the transaction
+//! back, the database may still accept `COMMIT` and store nothing. So each transaction holds a *sentinel*, a cursor or
+//! savepoint that disappears when the transaction ends, and the commit request uses the sentinel first. If it is gone,
+//! the result is [`Error::TransactionLost`]. If the reply to the commit is lost, the result is
+//! [`Error::CommitUnknown`], and a redelivery settles it.
+//!
+//! # Cancel safety
+//!
+//! A delivery on a pool may be dropped at any await. Before `COMMIT` is sent, that leaves neither the claim nor the
+//! handler's writes. Afterwards, it leaves both or neither. In either case it is safe to redeliver the message. The
+//! connection is rolled back or closed before the pool can reuse it.
 //!
 //! # Features
 //!
-//! `postgres`, `mysql` (also for MariaDB) and `sqlite` choose the database. `replay` stores answers, `metrics` counts,
-//! `testing` checks handlers. `uuid`, `chrono` and `time` make the types of those crates parts of messages, and `serde`
-//! reads [`UnixSeconds`] and [`UnixMillis`].
+//! | feature | enables |
+//! |---|---|
+//! | `postgres`, `mysql`, `sqlite` | that database; `mysql` includes MariaDB |
+//! | `replay` | storing a handler's return value and returning it for duplicates |
+//! | `metrics` | counters and histograms through the `metrics` crate |
+//! | `testing` | [`testing::check`] |
+//! | `json` | `serde_json::Value` in templates, `occurred_at` and `number` |
+//! | `uuid` | `Uuid` as a [`KeyPart`] |
+//! | `chrono`, `time`, `jiff` | that crate's dates as a [`KeyPart`], and its timestamps as a [`Timestamp`] |
+//! | `serde` | `Serialize` and `Deserialize` for [`UnixSeconds`] and [`UnixMillis`] |
 #![forbid(unsafe_code)]
 #![cfg_attr(
     not(any(feature = "postgres", feature = "mysql", feature = "sqlite")),
-    expect(dead_code, reason = "each database compiles the flow")
+    expect(dead_code, reason = "the pipeline is unused without a database")
 )]
-// docs.rs says of each item which feature it needs.
+// Shows the required feature on each item.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+// To read the code, start with the main flow in `api/process.rs`. Each layer imports only from the layers after it:
+// `api`, `database`, `pipeline` (the steps), `store` (the SQL), then `claim` and the other data types.
 #[doc(hidden)]
 #[path = "private.rs"]
 pub mod __private;
@@ -83,14 +115,11 @@ pub use api::replay::replay;
 pub use catalog::{Catalog, catalog};
 pub use claim::Claim;
 pub use database::Database;
-pub use disposition::Disposition;
+pub use disposition::{Disposition, dead_letter};
 pub use error::Error;
 pub use idempotent_macros::{KeyPart, idempotent};
-pub use key::KeyPart;
+pub use key::{KeyPart, Template};
 pub use outcome::{Batch, Outcome};
+#[cfg(feature = "json")]
+pub use timestamp::{JsonExt, JsonTimestamp};
 pub use timestamp::{Timestamp, UnixMillis, UnixSeconds};
-
-/// Compiles what the README shows.
-#[cfg(all(doctest, feature = "postgres"))]
-#[doc = include_str!("../../README.md")]
-mod readme {}

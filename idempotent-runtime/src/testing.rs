@@ -1,7 +1,9 @@
-//! A check of handlers, for tests. Feature `testing`.
+//! Tests that a handler is idempotent. Requires the `testing` feature.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::future::poll_fn;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
@@ -13,7 +15,23 @@ use crate::database::Database;
 use crate::outcome::Outcome;
 use crate::store::token::random_token;
 
-/// Delivers messages as an unkind queue does, and says in a sentence what is wrong with their handler.
+const CONCURRENT_DELIVERIES: usize = 8;
+
+/// The number of awaits varies between deliveries, so a single message might never be cancelled at the one that matters.
+const CANCELLED_MESSAGES: u64 = 8;
+
+/// Checks a handler against redelivery, concurrent delivery and cancellation.
+///
+/// `deliver` builds a message from a number and delivers it. The same number must give the same message. The numbers
+/// differ on every run.
+///
+/// 1. One message is delivered twice. The second delivery must not change any table.
+/// 2. One message is delivered eight times concurrently. Only one delivery may process it.
+/// 3. Several messages are cancelled at each await in turn and redelivered. Each may change the tables only once.
+///
+/// The check reads every table many times, so give the test its own small database. With SQLite, use a file:
+/// `sqlite::memory:` is lost when its last connection closes. The check cannot see effects on other services, or rows
+/// that row-level security hides from `pool`.
 ///
 /// ```
 /// # #[cfg(feature = "sqlite")]
@@ -45,104 +63,141 @@ use crate::store::token::random_token;
 /// # fn main() {}
 /// ```
 ///
-/// The closure makes the message of a number, and delivers it. The same number is the same message, and the numbers
-/// differ in every run. One message is delivered twice, and the second time no table may change. One is delivered eight
-/// times at once, and one delivery may process it. Others are dropped at each await in turn, and redelivered: the
-/// tables may change once for each.
-///
-/// It reads every table of the database before and after, so use a database of the test's own, and a file rather than
-/// `sqlite::memory:`, which is lost with its last connection. What a handler does to
-/// other services it does not see.
-///
 /// # Errors
 ///
-/// What is wrong with the handler, and the database's.
+/// Returns [`sqlx::Error::InvalidArgument`] with a description of the first problem found, or the database's error if
+/// the tables cannot be read.
 pub async fn check<DB, T, E>(pool: &Pool<DB>, deliver: impl AsyncFn(u64) -> Result<Outcome<T>, E>) -> sqlx::Result<()>
 where
     DB: Database,
     E: Debug,
 {
-    let wrong = |what: String| Err(sqlx::Error::InvalidArgument(what));
-    // Small enough for a number of JSON.
-    let number = random_token().unsigned_abs() >> 10;
+    // At most 53 bits, so that it survives being stored as a JSON number.
+    let first = random_token().unsigned_abs() >> 10;
 
-    match deliver(number).await {
-        Ok(Outcome::Processed(_)) => {}
-        Ok(outcome) => {
-            return wrong(format!(
-                "the first delivery of a message was `{}`: is its number in the key?",
-                outcome.as_str()
-            ));
-        }
-        Err(error) => return wrong(format!("the first delivery of a message failed: {error:?}")),
-    }
-    let before = tables(pool).await?;
-    match deliver(number).await {
-        Ok(Outcome::Processed(_)) => {
-            return wrong("a redelivery was processed again: a part of the key differs between deliveries".to_owned());
-        }
-        Ok(_) => {}
-        Err(error) => return wrong(format!("a redelivery failed instead of being skipped: {error:?}")),
-    }
-    if let Some(table) = changed(&before, &tables(pool).await?) {
-        return wrong(format!(
-            "a redelivery changed the table {table}: something writes through the pool, and not through the handler's transaction, or another test is at work"
-        ));
-    }
-
-    let results = join_all((0..8).map(|_| deliver(number + 1))).await;
-    let processed = results.iter().flatten().filter(|outcome| outcome.is_processed()).count();
-    if processed != 1 {
-        let why = match results.iter().find_map(|result| result.as_ref().err()) {
-            Some(error) => format!("{error:?}"),
-            None if processed == 0 => "another message has its key, or its number in the sequence".to_owned(),
-            None => "a part of the key differs between deliveries".to_owned(),
-        };
-        return wrong(format!("of eight deliveries at once {processed} processed the message: {why}"));
-    }
-
-    // Several messages: how many awaits there are differs a little, and one alone may miss the one that matters.
-    for message in number + 2..number + 10 {
-        let (mut before, mut changes) = (tables(pool).await?, vec![]);
-        for polls in 1.. {
-            let finished = drop_after(polls, deliver(message)).await;
-            quiet(pool).await;
-            let after = tables(pool).await?;
-            changes.extend(changed(&before, &after).map(|table| format!("{table} (dropped at await {polls})")));
-            before = after;
-            match finished {
-                None => {}
-                Some(Ok(_)) => break,
-                Some(Err(error)) => return wrong(format!("a message failed after a delivery was dropped: {error:?}")),
-            }
-        }
-        if changes.len() > 1 {
-            let changes = changes.join(", ");
-            return wrong(format!(
-                "a message that was dropped and redelivered changed the tables more than once, so something writes through the pool, and not through the handler's transaction: {changes}"
-            ));
-        }
+    check_redelivery(pool, &deliver, first).await?;
+    check_concurrent_delivery(&deliver, first + 1).await?;
+    for offset in 0..CANCELLED_MESSAGES {
+        check_cancellation(pool, &deliver, first + 2 + offset).await?;
     }
     Ok(())
 }
 
-/// The tables by name, each with a digest of its rows.
-async fn tables<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<Vec<(String, String)>> {
-    let mut connection = pool.acquire().await?;
-    let mut tables = DB::texts(&mut connection, DB::TABLES.to_owned()).await?;
-    for (_, digest) in &mut tables {
-        let rows = DB::texts(&mut connection, std::mem::take(digest)).await?;
-        *digest = rows.into_iter().map(|(_, text)| text).collect();
+async fn check_redelivery<DB: Database, T, E: Debug>(
+    pool: &Pool<DB>,
+    deliver: &impl AsyncFn(u64) -> Result<Outcome<T>, E>,
+    message: u64,
+) -> sqlx::Result<()> {
+    match deliver(message).await {
+        Ok(Outcome::Processed(_)) => {}
+        Ok(outcome) => {
+            let outcome = outcome.as_str();
+            return fail(format!("the first delivery of a message was `{outcome}`: is its number in the key?"));
+        }
+        Err(error) => return fail(format!("the first delivery of a message failed: {error:?}")),
     }
-    Ok(tables)
+
+    let before = Tables::read(pool).await?;
+    match deliver(message).await {
+        Ok(Outcome::Processed(_)) => {
+            return fail("a redelivery was processed again: the key differs between deliveries".to_owned());
+        }
+        Ok(_) => {}
+        Err(error) => return fail(format!("a redelivery failed instead of being skipped: {error:?}")),
+    }
+    let after = Tables::read(pool).await?;
+
+    match before.first_difference(&after) {
+        Some(table) => fail(format!(
+            "a redelivery changed the table {table}: something writes outside the handler's transaction, or another \
+             test uses this database"
+        )),
+        None => Ok(()),
+    }
 }
 
-fn changed<'t>(before: &[(String, String)], after: &'t [(String, String)]) -> Option<&'t str> {
-    after.iter().find(|table| !before.contains(table)).map(|(name, _)| &**name)
+async fn check_concurrent_delivery<T, E: Debug>(
+    deliver: &impl AsyncFn(u64) -> Result<Outcome<T>, E>,
+    message: u64,
+) -> sqlx::Result<()> {
+    let results = join_all((0..CONCURRENT_DELIVERIES).map(|_| deliver(message))).await;
+    let processed = results.iter().flatten().filter(|outcome| outcome.is_processed()).count();
+    if processed == 1 {
+        return Ok(());
+    }
+    let cause = match results.iter().find_map(|result| result.as_ref().err()) {
+        Some(error) => format!("{error:?}"),
+        None if processed == 0 => "another message has the same key or sequence number".to_owned(),
+        None => "the key differs between deliveries".to_owned(),
+    };
+    fail(format!("{processed} of {CONCURRENT_DELIVERIES} concurrent deliveries processed the message: {cause}"))
 }
 
-/// Waits until dropped deliveries have ended: a commit may be under way.
-async fn quiet<DB: Database>(pool: &Pool<DB>) {
+async fn check_cancellation<DB: Database, T, E: Debug>(
+    pool: &Pool<DB>,
+    deliver: &impl AsyncFn(u64) -> Result<Outcome<T>, E>,
+    message: u64,
+) -> sqlx::Result<()> {
+    let mut before = Tables::read(pool).await?;
+    let mut changes = Vec::new();
+    for polls in 1.. {
+        let result = cancel_after(polls, deliver(message)).await;
+        wait_until_idle(pool).await;
+
+        let after = Tables::read(pool).await?;
+        if let Some(table) = before.first_difference(&after) {
+            changes.push(format!("{table} (cancelled at await {polls})"));
+        }
+        before = after;
+
+        match result {
+            None => {}
+            Some(Ok(_)) => break,
+            Some(Err(error)) => return fail(format!("a message failed after a delivery was cancelled: {error:?}")),
+        }
+    }
+    if changes.len() > 1 {
+        return fail(format!(
+            "a message that was cancelled and redelivered changed the tables more than once, so something writes \
+             outside the handler's transaction: {}",
+            changes.join(", ")
+        ));
+    }
+    Ok(())
+}
+
+fn fail(problem: String) -> sqlx::Result<()> {
+    Err(sqlx::Error::InvalidArgument(problem))
+}
+
+/// A hash of each table's rows, by table name.
+struct Tables(BTreeMap<String, u64>);
+
+impl Tables {
+    async fn read<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<Self> {
+        let mut connection = pool.acquire().await?;
+        let mut tables = BTreeMap::new();
+        for table in DB::fetch_raw(&mut connection, DB::LIST_TABLES.to_owned()).await? {
+            let text = |column: usize| String::from_utf8_lossy(table[column].as_deref().unwrap_or_default());
+            let (name, sql) = (text(0).into_owned(), text(1).into_owned());
+
+            let mut rows = DB::fetch_raw(&mut connection, sql).await?;
+            rows.sort_unstable();
+            let mut hasher = DefaultHasher::new();
+            rows.hash(&mut hasher);
+            tables.insert(name, hasher.finish());
+        }
+        Ok(Self(tables))
+    }
+
+    /// Returns the name of a table that was created, changed or dropped.
+    fn first_difference<'a>(&'a self, other: &'a Self) -> Option<&'a String> {
+        self.0.keys().chain(other.0.keys()).find(|&name| self.0.get(name) != other.0.get(name))
+    }
+}
+
+/// Waits up to five seconds for cancelled deliveries to release their connections, since a commit may be in flight.
+async fn wait_until_idle<DB: Database>(pool: &Pool<DB>) {
     for _ in 0..500 {
         if pool.num_idle() == usize::try_from(pool.size()).unwrap_or_default() {
             return;
@@ -151,14 +206,14 @@ async fn quiet<DB: Database>(pool: &Pool<DB>) {
     }
 }
 
-/// Polls a future so many times, and drops it; `None` if it was not ready by then.
-async fn drop_after<F: Future>(polls: u32, future: F) -> Option<F::Output> {
-    let (mut future, mut left) = (pin!(future), polls);
+/// Polls a future at most `polls` times, then drops it. Returns `None` if it had not completed.
+async fn cancel_after<F: Future>(mut polls: u32, future: F) -> Option<F::Output> {
+    let mut future = pin!(future);
     poll_fn(|context| {
-        left -= 1;
+        polls -= 1;
         match future.as_mut().poll(context) {
-            Poll::Pending if left == 0 => Poll::Ready(None),
-            polled => polled.map(Some),
+            Poll::Pending if polls == 0 => Poll::Ready(None),
+            poll => poll.map(Some),
         }
     })
     .await

@@ -1,18 +1,18 @@
-//! G9: failures are told apart by SQLSTATE or error number, never by message text.
+//! `Disposition::of` dead-letters only errors caused by the message, and never decides by error text.
 
+use std::collections::BTreeMap;
 use std::error::Error as StdError;
 use std::io;
 
 use idempotent_runtime::Disposition::{self, DeadLetter, Retry};
-use idempotent_runtime::{Claim, Error};
+use idempotent_runtime::{Claim, Error, dead_letter, replay};
 use sqlx::{AssertSqlSafe, Connection as _, Database, Executor as _};
 
 use crate::Db;
-use crate::suite::harness::World;
+use crate::suite::harness::{World, claim, deliver_to, record};
 
-/// An application's error.
 #[derive(Debug, thiserror::Error)]
-enum Own {
+enum AppError {
     #[error("the delivery failed")]
     Source(#[from] sqlx::Error),
     #[error(transparent)]
@@ -21,36 +21,39 @@ enum Own {
     Boxed(Box<dyn StdError + Send + Sync>),
 }
 
-/// What applications wrap errors in.
+/// The ways in which applications wrap errors.
 const WRAPPERS: [fn(sqlx::Error) -> Box<dyn StdError>; 8] = [
     |error| error.into(),
-    |error| Own::from(error).into(),
-    |error| Own::Transparent(error).into(),
-    |error| Own::Boxed(Own::Transparent(error).into()).into(),
+    |error| AppError::from(error).into(),
+    |error| AppError::Transparent(error).into(),
+    |error| AppError::Boxed(AppError::Transparent(error).into()).into(),
     |error| Box::new(Box::new(error)),
     |error| anyhow::Error::from(error).into(),
-    |error| anyhow::Error::from(Own::Transparent(error)).context("granting credit").into(),
+    |error| anyhow::Error::from(AppError::Transparent(error)).context("granting credit").into(),
     |error| io::Error::other(error).into(),
 ];
 
-/// What all databases say alike, after the tables of the test.
-const STATEMENTS: [(&str, Disposition); 7] = [
-    ("INSERT INTO parents VALUES (1)", DeadLetter),        // is there already
-    ("INSERT INTO parents VALUES ('text')", DeadLetter),   // of another type
-    ("INSERT INTO children VALUES (NULL, 1)", DeadLetter), // is missing
-    ("INSERT INTO children VALUES (1, -1)", DeadLetter),   // is refused by a CHECK
-    ("INSERT INTO children VALUES (2, 1)", Retry),         // the parent may be late
+/// Statements that fail on every database.
+const STATEMENTS: [(&str, Disposition); 9] = [
+    ("INSERT INTO parents VALUES ('text')", DeadLetter), // malformed value
+    ("INSERT INTO children VALUES (1, -1)", DeadLetter), // CHECK
+    ("INSERT INTO parents VALUES (1)", Retry),           // unique key
+    ("INSERT INTO children VALUES (2, 1)", Retry),       // foreign key
+    ("INSERT INTO children (cents) VALUES (1)", Retry),  // omitted NOT NULL column
+    ("INSERT INTO children SELECT max(id), 1 FROM parents WHERE id = 2", Retry), // NULL from a missing row
+    ("SELECT id FROM parents, effects", Retry),          // ambiguous column
     ("INSERT INTO missing VALUES (1)", Retry),
     ("nonsense", Retry),
 ];
 
 #[tokio::test]
-async fn errors_of_the_database_are_told_apart_in_any_wrapper() {
+async fn database_errors_are_classified_in_any_wrapper() {
     let world = World::new().await;
     world.run("CREATE TABLE parents (id integer PRIMARY KEY)").await;
     world.run("INSERT INTO parents VALUES (1)").await;
     let children = "parent integer NOT NULL, cents int CHECK (cents > 0), FOREIGN KEY (parent) REFERENCES parents (id)";
     world.run(&format!("CREATE TABLE children ({children})")).await;
+    world.run(crate::ERROR_TABLES).await;
     for (statement, expected) in STATEMENTS.iter().chain(crate::ERRORS) {
         for (index, wrap) in WRAPPERS.iter().enumerate() {
             let error = world.pool.execute(AssertSqlSafe(*statement)).await.expect_err(statement);
@@ -61,10 +64,10 @@ async fn errors_of_the_database_are_told_apart_in_any_wrapper() {
 }
 
 #[test]
-fn errors_of_this_library_are_found_in_any_wrapper() {
+fn library_errors_are_found_in_any_wrapper() {
     let consumer = "tests";
     let lost = |claim_kept| Error::TransactionLost { consumer, claim_kept };
-    let errors: [(&dyn Fn() -> Error, Disposition); 12] = [
+    let errors: [(&dyn Fn() -> Error, Disposition); _] = [
         (&|| Error::MissingKey { consumer, part: "id".to_owned(), index: None }, DeadLetter),
         (&|| Error::InProgress { consumer }, Retry),
         (&|| Error::Expired { consumer, index: None }, DeadLetter),
@@ -90,10 +93,10 @@ fn errors_of_this_library_are_found_in_any_wrapper() {
 }
 
 #[tokio::test]
-async fn errors_of_the_client_are_told_apart() {
+async fn driver_errors_are_retried() {
     let world = World::new().await;
     let decoded = sqlx::query_scalar::<Db, i64>("SELECT 'text'").fetch_one(&world.pool).await.unwrap_err();
-    assert_eq!(Disposition::of(&decoded), DeadLetter, "{decoded}");
+    assert_eq!(Disposition::of(&decoded), Retry, "{decoded}");
     assert_eq!(Disposition::of(&sqlx::Error::RowNotFound), Retry);
 
     let gone = <Db as Database>::Connection::connect(crate::NOWHERE).await.unwrap_err();
@@ -104,10 +107,49 @@ async fn errors_of_the_client_are_told_apart() {
 }
 
 #[test]
-fn text_decides_nothing() {
-    for text in ["duplicate key value violates unique constraint", "UNIQUE constraint failed", "Duplicate entry"] {
+fn error_text_is_ignored() {
+    for text in ["value too long for type", "CHECK constraint failed", "Data too long"] {
         assert_eq!(Disposition::of(anyhow::anyhow!(text).as_ref()), Retry);
     }
-    let refused = Claim::new("tests", "").unwrap_err().to_string();
-    assert!(Error::find(anyhow::anyhow!(refused).as_ref()).is_none());
+    let text = Claim::new("tests", "").unwrap_err().to_string();
+    assert!(Error::find(anyhow::anyhow!(text).as_ref()).is_none());
+}
+
+#[test]
+fn dead_letter_is_found_in_any_wrapper() {
+    let errors: [fn() -> sqlx::Error; _] = [
+        || dead_letter("no such plan"),
+        || dead_letter(String::from("no such plan")),
+        || dead_letter(io::Error::other("no such plan")),
+        || dead_letter(anyhow::Error::from(sqlx::Error::RowNotFound).context("no such plan")),
+        // The mark overrides a retryable source.
+        || dead_letter(anyhow::Error::from(Error::InProgress { consumer: "tests" }).context("no such plan")),
+    ];
+    for error in errors {
+        assert!(error().to_string().ends_with("no such plan"), "{}", error());
+        for (index, wrap) in WRAPPERS.iter().enumerate() {
+            assert_eq!(Disposition::of(&*wrap(error())), DeadLetter, "{:?} in wrapper {index}", error());
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_dead_letter_from_a_handler_rolls_back() {
+    let world = World::new().await;
+    for error in [dead_letter("no such plan"), sqlx::Error::Decode("no such plan".into())] {
+        let delivery = deliver_to(&world.pool, "m", async |tx| {
+            record(tx, "m").await?;
+            Err(error)
+        });
+        assert_eq!(Disposition::of(&delivery.await.unwrap_err()), DeadLetter);
+    }
+    assert_eq!((world.effects().await, world.claims().await), (0, 0));
+}
+
+#[tokio::test]
+async fn a_replay_type_that_cannot_be_serialized_is_retried() {
+    let world = World::new().await;
+    let tuple_keys = BTreeMap::from([((1, 2), 3)]);
+    let error = replay(&world.pool, &claim("m"), async |_| Ok::<_, sqlx::Error>(tuple_keys)).await.unwrap_err();
+    assert_eq!(Disposition::of(&error), Retry, "{error}");
 }

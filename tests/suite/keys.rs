@@ -1,20 +1,21 @@
-//! G5: different keys never collide, whatever their bytes, case, accents, spaces or length.
+//! Different keys never collide, whatever their bytes, case, accents, spaces or length.
 
 use std::iter;
 
-use idempotent_runtime::{Claim, Error, Outcome, deliver, idempotent};
+use idempotent_runtime::{Claim, Error, Outcome, Template, deliver, idempotent};
 use sqlx::Transaction;
+use uuid::Uuid;
 
 use crate::Db;
 use crate::suite::harness::{World, record};
 
-/// Pairs that a collation, a column's length, padding or a careless encoding makes equal.
-fn alike() -> Vec<String> {
+/// Strings that a collation, truncation, padding or a faulty encoding would make equal.
+fn similar_texts() -> Vec<String> {
     let mut texts =
         ["a", "A", "\u{e1}", "a\u{301}", "a ", " a", "a\t", "a\0", "a\0b", "a%20", "a+", "\u{df}", "ss", "1", "01"]
             .map(str::to_owned)
             .to_vec();
-    // What would be SQL.
+    // SQL metacharacters.
     texts.extend(["a'", "a\\", "a\\'", "a''", "a\\\\", "a*/", "a;--", "a$1", "a?"].map(str::to_owned));
     for length in [127, 128, 129, 254, 255, 256, 4_096] {
         texts.extend(["x", "y", "\u{1f600}"].map(|last| "k".repeat(length - 1) + last));
@@ -29,14 +30,14 @@ async fn by_id(tx: &mut Transaction<'_, Db>, sender: &str, id: &str) -> sqlx::Re
 }
 
 #[idempotent(key = "{left}:{right}")]
-async fn of_two_parts(tx: &mut Transaction<'_, Db>, left: Option<&str>, right: &str) -> sqlx::Result<()> {
-    record(tx, "of_two_parts").await
+async fn by_two_parts(tx: &mut Transaction<'_, Db>, left: Option<&str>, right: &str) -> sqlx::Result<()> {
+    record(tx, "by_two_parts").await
 }
 
 #[tokio::test]
 async fn texts_that_look_alike_are_different_keys_and_senders() {
     let world = World::new().await;
-    let texts = alike();
+    let texts = similar_texts();
     let keys = texts.iter().map(|text| ("sender", &**text));
     let senders = texts.iter().map(|text| (&**text, "key"));
     let messages = keys.chain(senders).collect::<Vec<_>>();
@@ -49,29 +50,78 @@ async fn texts_that_look_alike_are_different_keys_and_senders() {
 }
 
 #[tokio::test]
-async fn parts_keep_their_borders() {
+async fn a_part_cannot_imitate_a_separator() {
     let world = World::new().await;
     for (left, right) in [("a:b", "c"), ("a", "b:c"), ("a%3Ab", "c"), ("a", "b%3Ac"), ("a:", "b"), ("a", ":b")] {
-        assert!(of_two_parts(&world.pool, Some(left), right).await.unwrap().is_processed(), "{left} {right}");
-        // By hand it is the same message.
-        let claim = Claim::new("tests.of_two_parts", (left, right)).unwrap();
-        let again = deliver(&world.pool, &claim, async |tx| record(tx, "by hand").await);
+        assert!(by_two_parts(&world.pool, Some(left), right).await.unwrap().is_processed(), "{left} {right}");
+        // A tuple gives the same key as the template.
+        let claim = Claim::new("tests.by_two_parts", (left, right)).unwrap();
+        let again = deliver(&world.pool, &claim, async |tx| record(tx, "tuple").await);
         assert_eq!(again.await.unwrap(), Outcome::Duplicate, "{left} {right}");
     }
 }
 
 #[tokio::test]
-async fn a_part_that_is_absent_empty_or_blank_is_refused() {
+async fn a_part_that_is_absent_empty_or_blank_is_rejected() {
     let world = World::new().await;
     for blank in iter::once(None).chain(["", " ", "\t\r\n", "\u{a0}\u{3000}"].map(Some)) {
-        let refused = of_two_parts(&world.pool, blank, "right").await.unwrap_err();
-        assert!(matches!(Error::find(&refused), Some(Error::MissingKey { part, .. }) if part == "left"), "{refused}");
-        for refused in [Claim::new("tests", blank), Claim::new("tests", ("left", blank))] {
-            let refused = refused.unwrap_err();
-            assert!(matches!(Error::find(&refused), Some(Error::MissingKey { .. })), "{refused}");
+        let error = by_two_parts(&world.pool, blank, "right").await.unwrap_err();
+        assert!(matches!(Error::find(&error), Some(Error::MissingKey { part, .. }) if part == "left"), "{error}");
+        for result in [Claim::new("tests", blank), Claim::new("tests", ("left", blank))] {
+            let error = result.unwrap_err();
+            assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
         }
     }
-    let refused = by_id(&world.pool, "", "key").await.unwrap_err();
-    assert!(matches!(Error::find(&refused), Some(Error::MissingKey { .. })), "{refused}");
+    let error = by_id(&world.pool, "", "key").await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
     assert_eq!((world.effects().await, world.claims().await), (0, 0));
+}
+
+#[idempotent(key = "order-{id}", sender = "{region}/eu-1", fingerprint = "{region}/{cents}")]
+async fn ship_order(tx: &mut Transaction<'_, Db>, id: Uuid, region: &str, cents: u64) -> sqlx::Result<()> {
+    record(tx, "ship_order").await
+}
+
+#[idempotent(sequence(entity = "order-{id}", number = "version"))]
+async fn revise_order(tx: &mut Transaction<'_, Db>, id: Uuid, version: u32) -> sqlx::Result<()> {
+    record(tx, "revise_order").await
+}
+
+#[tokio::test]
+async fn a_template_builds_the_same_claim_as_the_attribute() -> sqlx::Result<()> {
+    let world = World::new().await;
+    let (id, region) = (Uuid::from_u128(7), "north/west-2");
+    let shipped = Claim::new("tests.ship_order", Template::new("order-{id}", &[&id])?)?
+        .sender(Template::new("{region}/eu-1", &[&region])?)
+        .fingerprint(Template::new("{region}/{cents}", &[&region, &100])?);
+    let revised = Claim::in_sequence("tests.revise_order", Template::new("order-{id}", &[&id])?, 5)?;
+    for claim in [shipped, revised] {
+        assert!(deliver(&world.pool, &claim, async |_| Ok::<_, sqlx::Error>(())).await?.is_processed());
+    }
+
+    assert_eq!(ship_order(&world.pool, id, region, 100).await?, Outcome::Duplicate);
+    let error = ship_order(&world.pool, id, region, 900).await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+    assert!(!revise_order(&world.pool, id, 4).await?.is_processed());
+    assert_eq!(world.effects().await, 0);
+    Ok(())
+}
+
+#[idempotent(key = "{id}")]
+async fn by_binary_id(tx: &mut Transaction<'_, Db>, id: &[u8]) -> sqlx::Result<()> {
+    record(tx, "by_binary_id").await
+}
+
+#[tokio::test]
+async fn any_non_empty_bytes_are_a_key() {
+    let world = World::new().await;
+    let ids: [&[u8]; _] = [b"\0", b"\0\0", b" ", b"20", b"\xfe", b"\xff", &[0xFF; 300], &[0xFF; 301]];
+    for id in ids {
+        assert!(by_binary_id(&world.pool, id).await.unwrap().is_processed(), "{id:?}");
+        let claim = Claim::new("tests.by_binary_id", id.to_vec()).unwrap();
+        let again = deliver(&world.pool, &claim, async |tx| record(tx, "vec").await);
+        assert_eq!(again.await.unwrap(), Outcome::Duplicate, "{id:?}");
+    }
+    let error = by_binary_id(&world.pool, b"").await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
 }

@@ -1,4 +1,4 @@
-//! The suite on MariaDB, and on MySQL. Where the two differ, MariaDB alone reads `/*M! … */`, and MySQL alone `/*!80000 … */`.
+//! Runs the suite on MariaDB or MySQL. Only MariaDB executes `/*M! … */`, and only MySQL executes `/*!80000 … */`.
 
 mod claim_insert_concurrency;
 mod commit_unknown;
@@ -15,21 +15,21 @@ use idempotent_runtime::Disposition::{self, DeadLetter, Retry};
 pub(crate) use sqlx::MySql as Db;
 use suite::harness::After;
 
-/// What the suite has to know of the database.
+/// The `key` column, quoted if necessary.
 pub(crate) const KEY: &str = "`key`";
-/// Sets an application's own limit to the wait for locks.
+/// Sets a lock timeout, as an application might.
 pub(crate) const SET_LIMIT: &str = "SET innodb_lock_wait_timeout = 60";
-/// Reads the settings of a session that the library changes for a while.
+/// Reads the session settings that a delivery must leave unchanged.
 pub(crate) const SETTINGS: &str = "SELECT concat(@@innodb_lock_wait_timeout, ' ', @@autocommit OR /*M! @@in_transaction */ \
     /*!80000 EXISTS (SELECT 1 FROM performance_schema.events_transactions_current \
     WHERE thread_id = ps_current_thread_id() AND state = 'ACTIVE') */)";
-/// Sets how the transactions of a session see each other.
+/// Session settings that change how transactions are isolated.
 pub(crate) const ISOLATION: &[&str] = &[
     "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
     "SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE",
     "SET @none = NULL /*M! , innodb_snapshot_isolation = 1 */",
 ];
-/// What statements whose errors the handler ignores do to its transaction.
+/// Statements, and the state of the transaction after a handler runs one and ignores its result.
 pub(crate) const STATEMENTS: &[(&str, After)] = &[
     ("SELECT * FROM missing", After::Open),
     ("CREATE TEMPORARY TABLE made (id int)", After::Open),
@@ -39,39 +39,51 @@ pub(crate) const STATEMENTS: &[(&str, After)] = &[
     ("BEGIN", After::Committed),
     ("LOCK TABLES effects WRITE", After::Committed),
 ];
-/// How many transactions can wait for each other without delay.
+/// How many concurrent writers a test may use.
 pub(crate) const WRITERS: u32 = 64;
-/// Names a connection.
+/// Returns the id of the current connection.
 pub(crate) const SESSION: &str = "SELECT CAST(connection_id() AS SIGNED)";
 /// Counts the connections to a test's database.
 pub(crate) const SESSIONS: &str = "SELECT count(*) FROM information_schema.processlist WHERE db = database()";
-/// Statements that fail, after G9's tables were made.
+/// Failing statements and their dispositions. They run after `ERROR_TABLES` and the setup in `disposition.rs`.
 pub(crate) const ERRORS: &[(&str, Disposition)] = &[
-    ("SELECT 18446744073709551615 + 1", DeadLetter),
     ("INSERT INTO effects VALUES (repeat('a', 101))", DeadLetter),
-    ("SIGNAL SQLSTATE '08S01' SET MYSQL_ERRNO = 1153, MESSAGE_TEXT = 'Got a packet that is too large'", DeadLetter),
-    // MySQL's, of a CHECK.
-    ("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 3819, MESSAGE_TEXT = 'refused'", DeadLetter),
-    ("SIGNAL SQLSTATE '23000' SET MYSQL_ERRNO = 1062, MESSAGE_TEXT = 'Deadlock found'", DeadLetter),
-    ("SIGNAL SQLSTATE '40001' SET MYSQL_ERRNO = 1213, MESSAGE_TEXT = 'Duplicate entry'", Retry),
-    ("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = 'Duplicate entry'", Retry),
-    ("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1290, MESSAGE_TEXT = 'read only'", Retry),
+    ("INSERT INTO parents VALUES ('2x')", DeadLetter),
+    ("UPDATE exhausted SET body = '{'", DeadLetter),
+    ("INSERT INTO partitioned VALUES (1)", Retry),
+    ("INSERT INTO exhausted (name) VALUES ('next')", Retry),
+    ("UPDATE exhausted SET id = id + 1", Retry),
+    ("UPDATE exhausted SET id = 1 WHERE name = 5", Retry),
+    // The number decides, not the text.
+    ("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 3819, MESSAGE_TEXT = 'Deadlock found'", DeadLetter),
+    ("SIGNAL SQLSTATE '08S01' SET MYSQL_ERRNO = 1153, MESSAGE_TEXT = 'Data too long'", Retry),
+    ("SIGNAL SQLSTATE '40001' SET MYSQL_ERRNO = 1213, MESSAGE_TEXT = 'Data too long'", Retry),
+    ("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = 'Data too long'", Retry),
+    ("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1290, MESSAGE_TEXT = 'Data too long'", Retry),
+    ("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 4025, MESSAGE_TEXT = 'Data too long'", Retry),
 ];
-/// Makes a session that may not write.
+/// Creates the tables that `ERRORS` needs.
+pub(crate) const ERROR_TABLES: &str = "
+    CREATE TABLE partitioned (id int) PARTITION BY RANGE (id) (PARTITION negative VALUES LESS THAN (0));
+    CREATE TABLE exhausted (id tinyint AUTO_INCREMENT PRIMARY KEY, name text, body json);
+    INSERT INTO exhausted VALUES (127, 'last', NULL)";
+/// The character that quotes an identifier.
+pub(crate) const IDENTIFIER_QUOTE: &str = "`";
+/// Makes the session read-only.
 pub(crate) const READ_ONLY: &str = "SET SESSION TRANSACTION READ ONLY";
-/// No database answers here.
+/// A URL at which no database exists.
 pub(crate) const NOWHERE: &str = "mysql://root@127.0.0.1:1/missing";
 /// Sets the time zone of a session.
 pub(crate) const ZONES: [&str; 3] =
     ["SET time_zone = '+01:00'", "SET time_zone = '+13:00'", "SET time_zone = '-12:00'"];
-/// How long a claim is still kept.
+/// The seconds until a claim expires.
 pub(crate) const SECONDS_LEFT: &str = "TIMESTAMPDIFF(SECOND, UTC_TIMESTAMP(), expires_at)";
-/// Sets the clock of a database, and of a session.
+/// Turns the clock back: one statement for the database, and one for each session.
 pub(crate) const TEN_YEARS_BEHIND: [&str; 2] = ["DO 0", "SET timestamp = UNIX_TIMESTAMP(SYSDATE(6)) - 87600 * 3600"];
 /// Makes the deletion of ten claims take a second.
 pub(crate) const SLOW_DELETE: &str =
     "CREATE TRIGGER slow BEFORE DELETE ON processed_messages FOR EACH ROW DO SLEEP(0.1)";
-/// Counts the deletions that are under way.
+/// Counts the deletions in progress.
 pub(crate) const SLEEPING: &str =
     "SELECT count(*) FROM information_schema.processlist WHERE db = database() AND state = 'User sleep'";
 
@@ -79,7 +91,7 @@ pub(crate) async fn database() -> servers::Database {
     servers::Database::mariadb().await
 }
 
-/// Ends a connection.
+/// Returns the statement that terminates a connection.
 pub(crate) fn kill(session: i64) -> String {
     format!("KILL {session}")
 }

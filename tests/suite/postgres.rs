@@ -1,4 +1,4 @@
-//! The suite on PostgreSQL.
+//! Runs the suite on PostgreSQL.
 
 mod claim_insert_concurrency;
 mod commit_unknown;
@@ -15,45 +15,66 @@ use idempotent_runtime::Disposition::{self, DeadLetter, Retry};
 pub(crate) use sqlx::Postgres as Db;
 use suite::harness::After;
 
-/// What the suite has to know of the database.
+/// The `key` column, quoted if necessary.
 pub(crate) const KEY: &str = "key";
-/// Sets an application's own limit to the wait for locks.
+/// Sets a lock timeout, as an application might.
 pub(crate) const SET_LIMIT: &str = "SET lock_timeout = '1min'";
-/// Reads the settings of a session that the library changes for a while.
+/// Reads the session settings that a delivery must leave unchanged.
 pub(crate) const SETTINGS: &str = "SELECT current_setting('lock_timeout')";
-/// Sets how the transactions of a session see each other.
+/// Session settings that change how transactions are isolated.
 pub(crate) const ISOLATION: &[&str] =
     &["SET default_transaction_isolation = 'repeatable read'", "SET default_transaction_isolation = 'serializable'"];
-/// What statements whose errors the handler ignores do to its transaction.
+/// Statements, and the state of the transaction after a handler runs one and ignores its result.
 pub(crate) const STATEMENTS: &[(&str, After)] =
     &[("CREATE TABLE made (id int)", After::Open), ("BEGIN", After::Open), ("SELECT * FROM missing", After::Lost)];
-/// How many transactions can wait for each other without delay.
+/// How many concurrent writers a test may use.
 pub(crate) const WRITERS: u32 = 64;
-/// Names a connection.
+/// Returns the id of the current connection.
 pub(crate) const SESSION: &str = "SELECT pg_backend_pid()::bigint";
 /// Counts the connections to a test's database.
 pub(crate) const SESSIONS: &str = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()";
-/// Statements that fail, after G9's tables were made.
+/// Failing statements and their dispositions. They run after `ERROR_TABLES` and the setup in `disposition.rs`.
 pub(crate) const ERRORS: &[(&str, Disposition)] = &[
-    ("SELECT 1 / 0", DeadLetter),
-    ("DO $$ BEGIN RAISE 'index row requires too much' USING ERRCODE = '54000'; END $$", DeadLetter),
     ("INSERT INTO effects VALUES (repeat('a', 101))", DeadLetter),
-    ("DO $$ BEGIN RAISE 'deadlock detected' USING ERRCODE = '23505'; END $$", DeadLetter),
-    ("DO $$ BEGIN RAISE 'violates RESTRICT' USING ERRCODE = '23001'; END $$", Retry), // from version 18 on
-    ("DO $$ BEGIN RAISE 'duplicate key' USING ERRCODE = '40P01'; END $$", Retry),
-    ("DO $$ BEGIN RAISE 'duplicate key' USING ERRCODE = '40001'; END $$", Retry),
+    ("INSERT INTO indexed SELECT string_agg(md5(n::text), '') FROM generate_series(1, 150) AS n", DeadLetter),
+    ("SELECT 'soon'::date", DeadLetter),
+    ("SELECT '2026-02-30'::date", DeadLetter),
+    (r"SELECT convert_from('\x00', 'UTF8')", DeadLetter),
+    (r#"SELECT '"\u0000"'::jsonb"#, DeadLetter),
+    ("INSERT INTO partitioned VALUES (1)", Retry),
+    ("SELECT nextval('exhausted')", Retry),
+    ("INSERT INTO outgrown DEFAULT VALUES", Retry),
+    ("SELECT 1 / count(*) FROM children", Retry),
+    ("SET lock_timeout = 'soon'", Retry),
     ("DO $$ BEGIN SET LOCAL transaction_read_only = on; DELETE FROM parents; END $$", Retry),
+    // The code of the wraparound stop.
+    ("DO $$ BEGIN RAISE 'not accepting commands' USING ERRCODE = '54000'; END $$", Retry),
+    // The code decides, not the text.
+    ("DO $$ BEGIN RAISE 'deadlock detected' USING ERRCODE = '22001'; END $$", DeadLetter),
+    ("DO $$ BEGIN RAISE 'value too long' USING ERRCODE = '23001'; END $$", Retry),
+    ("DO $$ BEGIN RAISE 'value too long' USING ERRCODE = '40P01'; END $$", Retry),
+    ("DO $$ BEGIN RAISE 'value too long' USING ERRCODE = '40001'; END $$", Retry),
 ];
-/// Makes a session that may not write.
+/// Creates the tables that `ERRORS` needs.
+pub(crate) const ERROR_TABLES: &str = "
+    CREATE TABLE partitioned (id int) PARTITION BY RANGE (id);
+    CREATE TABLE indexed (name text PRIMARY KEY);
+    CREATE SEQUENCE exhausted MAXVALUE 2;
+    SELECT setval('exhausted', 2);
+    CREATE SEQUENCE wide START 2147483648;
+    CREATE TABLE outgrown (id int DEFAULT nextval('wide'))";
+/// The character that quotes an identifier.
+pub(crate) const IDENTIFIER_QUOTE: &str = "\"";
+/// Makes the session read-only.
 pub(crate) const READ_ONLY: &str = "SET default_transaction_read_only = on";
-/// No database answers here.
+/// A URL at which no database exists.
 pub(crate) const NOWHERE: &str = "postgres://postgres@127.0.0.1:1/missing";
 /// Sets the time zone of a session.
 pub(crate) const ZONES: [&str; 3] =
     ["SET TIME ZONE 'Europe/Berlin'", "SET TIME ZONE 'Pacific/Kiritimati'", "SET TIME ZONE 'Etc/GMT+12'"];
-/// How long a claim is still kept.
+/// The seconds until a claim expires.
 pub(crate) const SECONDS_LEFT: &str = "extract(epoch FROM expires_at - clock_timestamp())::bigint";
-/// Sets the clock of a database, and of a session.
+/// Turns the clock back: one statement for the database, and one for each session.
 pub(crate) const TEN_YEARS_BEHIND: [&str; 2] = [
     "CREATE FUNCTION clock_timestamp() RETURNS timestamptz LANGUAGE sql \
          AS $$ SELECT pg_catalog.clock_timestamp() - interval '87600 hours' $$; \
@@ -64,7 +85,7 @@ pub(crate) const TEN_YEARS_BEHIND: [&str; 2] = [
 pub(crate) const SLOW_DELETE: &str = "\
 CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(0.1); RETURN OLD; END $$;
 CREATE TRIGGER slow BEFORE DELETE ON processed_messages FOR EACH ROW EXECUTE FUNCTION slow()";
-/// Counts the deletions that are under way.
+/// Counts the deletions in progress.
 pub(crate) const SLEEPING: &str =
     "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'";
 
@@ -72,7 +93,7 @@ pub(crate) async fn database() -> servers::Database {
     servers::Database::postgres().await
 }
 
-/// Ends a connection.
+/// Returns the statement that terminates a connection.
 pub(crate) fn kill(session: i64) -> String {
     format!("SELECT pg_terminate_backend({session})")
 }

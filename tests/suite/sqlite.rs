@@ -1,4 +1,4 @@
-//! The suite on SQLite.
+//! Runs the suite on SQLite.
 
 mod only_sqlite;
 #[path = "suite.rs"]
@@ -8,39 +8,44 @@ use idempotent_runtime::Disposition::{self, DeadLetter, Retry};
 pub(crate) use sqlx::Sqlite as Db;
 use suite::harness::After;
 
-/// What the suite has to know of the database.
+/// The `key` column, quoted if necessary.
 pub(crate) const KEY: &str = "key";
-/// Sets an application's own limit to the wait for locks.
+/// Sets a lock timeout, as an application might.
 pub(crate) const SET_LIMIT: &str = "PRAGMA busy_timeout = 7000";
-/// Reads the settings of a session that the library could change for a while.
+/// Reads the session settings that a delivery must leave unchanged.
 pub(crate) const SETTINGS: &str = "SELECT CAST(timeout AS text) FROM pragma_busy_timeout";
-/// Sets how the transactions of a session see each other.
+/// Session settings that change how transactions are isolated.
 pub(crate) const ISOLATION: &[&str] = &["PRAGMA journal_mode = WAL"];
-/// What statements whose errors the handler ignores do to its transaction.
+/// Statements, and the state of the transaction after a handler runs one and ignores its result.
 pub(crate) const STATEMENTS: &[(&str, After)] = &[
     ("SELECT * FROM missing", After::Open),
     ("CREATE TABLE made (id int)", After::Open),
     ("BEGIN", After::Open),
     ("INSERT OR ROLLBACK INTO effects VALUES (NULL)", After::Lost),
 ];
-/// How many transactions can wait for each other without delay. They look ten times a second whether the other has ended.
+/// How many concurrent writers a test may use. Waiting writers poll for the lock only ten times a second.
 pub(crate) const WRITERS: u32 = 8;
-/// Statements that fail, after G9's tables were made.
+/// Failing statements and their dispositions. They run after `ERROR_TABLES` and the setup in `disposition.rs`.
 pub(crate) const ERRORS: &[(&str, Disposition)] = &[
-    (
-        "CREATE TEMP TABLE IF NOT EXISTS refused (id int CONSTRAINT \"database is locked\" CHECK (id > 0)); INSERT INTO refused VALUES (0)",
-        DeadLetter,
-    ),
-    (
-        "CREATE TABLE IF NOT EXISTS restricting (id REFERENCES parents ON DELETE RESTRICT); \
-         INSERT INTO restricting VALUES (1); DELETE FROM parents",
-        Retry,
-    ),
-    ("PRAGMA query_only = 1; DELETE FROM parents", Retry),
+    ("INSERT INTO typed VALUES (0)", DeadLetter),
+    ("INSERT INTO typed VALUES ('text')", DeadLetter),
+    ("SELECT zeroblob(3000000000)", DeadLetter),
+    ("INSERT INTO exhausted DEFAULT VALUES", Retry),
+    ("DELETE FROM parents", Retry),
+    ("PRAGMA query_only = 1; DELETE FROM exhausted", Retry),
 ];
-/// Makes a session that may not write.
+/// Creates the tables that `ERRORS` needs.
+pub(crate) const ERROR_TABLES: &str = "
+    CREATE TABLE typed (id int CONSTRAINT [database is locked] CHECK (id > 0)) STRICT;
+    CREATE TABLE exhausted (id integer PRIMARY KEY AUTOINCREMENT);
+    INSERT INTO exhausted VALUES (9223372036854775807);
+    CREATE TABLE restricting (id REFERENCES parents ON DELETE RESTRICT);
+    INSERT INTO restricting VALUES (1)";
+/// The character that quotes an identifier.
+pub(crate) const IDENTIFIER_QUOTE: &str = "\"";
+/// Makes the session read-only.
 pub(crate) const READ_ONLY: &str = "PRAGMA query_only = 1";
-/// No database answers here.
+/// A URL at which no database exists.
 pub(crate) const NOWHERE: &str = "sqlite:///missing/test.sqlite";
 
 pub(crate) async fn database() -> servers::Database {

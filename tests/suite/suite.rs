@@ -1,4 +1,4 @@
-//! One behavioural suite for all databases: a module for each guarantee, and one for each option.
+//! The tests that run on every database, with one module for each guarantee or option.
 
 mod atomicity;
 mod claim_insert;

@@ -54,7 +54,7 @@ impl<DB: Store> Claimed<'_, DB> {
         // Another delivery may have claimed it meanwhile.
         let is_own = |found| (self.token..).take(self.claims.len()).any(|token| token == found);
         Ok(match &claim.position {
-            Some(Position { entity, number }) if claim.key.is_empty() => {
+            Some(Position { entity, number, .. }) if claim.key.is_empty() => {
                 let last = DB::position(connection, [claim.consumer, &claim.sender, entity]).await?;
                 // A later message leaves no trace of this one. Who returned an error has most likely committed nothing.
                 last.is_some_and(|(last, found)| is_own(found) || commit && last > *number)

@@ -8,7 +8,7 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor as _, FromRow, MySql, MySqlT
 
 use super::interface::{self, Failure, Store, StoredClaim, run_statements};
 use crate::claim::{Claim, Position};
-use crate::key::hexadecimal;
+use crate::key::to_hex;
 
 /// Makes the INSERTs of a request wait at most five seconds for each row that others hold. MariaDB limits single statements.
 /// MySQL has to set and to restore: it alone reads comments that begin with `!50700`, and MariaDB those with `M!`.
@@ -107,7 +107,7 @@ COMMIT";
     }
 
     async fn advance(connection: &mut MySqlConnection, claim: &Claim, token: i64) -> sqlx::Result<bool> {
-        let Some(Position { entity, number }) = &claim.position else { return Ok(true) };
+        let Some(Position { entity, number, .. }) = &claim.position else { return Ok(true) };
         let place = place(claim, entity);
         // MySQL assigns from left to right. The number of changed rows does not tell a new row from one that stays.
         let insert = format!(
@@ -167,7 +167,7 @@ fn insert(claims: &[&Claim], token: i64) -> String {
     let rows = claims.iter().zip(token..).map(|(claim, token)| {
         let (place, retention) = (place(claim, &claim.key), claim.retention_micros());
         let fingerprint =
-            claim.stored_fingerprint().map_or("NULL".to_owned(), |bytes| format!("X'{}'", hexadecimal(bytes)));
+            claim.stored_fingerprint().map_or("NULL".to_owned(), |bytes| format!("X'{}'", to_hex(bytes)));
         format!(
             "({place}, UTC_TIMESTAMP(6), UTC_TIMESTAMP(6) + INTERVAL {retention} MICROSECOND, {token}, {fingerprint})"
         )
@@ -182,7 +182,7 @@ fn insert(claims: &[&Claim], token: i64) -> String {
 /// digits, which the server reads more slowly.
 fn place(claim: &Claim, last: &str) -> String {
     let literal = |text: &str| match text {
-        _ if text.contains(['\'', '\\']) => format!("_ascii X'{}'", hexadecimal(text.as_bytes())),
+        _ if text.contains(['\'', '\\']) => format!("_ascii X'{}'", to_hex(text.as_bytes())),
         _ => format!("_ascii'{text}'"),
     };
     [claim.consumer, &claim.sender, last].map(literal).join(", ")

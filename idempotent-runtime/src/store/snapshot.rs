@@ -1,54 +1,71 @@
 //! Reads the contents of every table, for `testing::check`.
+//!
+//! Rows are fetched with `SELECT *` and compared by the client, so no column name appears in the SQL.
 
-use super::interface::Reply;
+/// The values of one row. `None` is SQL `NULL`.
+pub(crate) type RawRow = Vec<Option<Vec<u8>>>;
 
 /// The queries that `testing::check` needs.
 pub trait Snapshot: sqlx::Database {
-    /// Lists the tables, each with a statement that reads a digest of its rows.
-    const TABLES: &'static str;
+    /// Lists the tables. Each row has a table's name and the SQL that reads its contents.
+    const LIST_TABLES: &'static str;
 
-    /// Returns the first and the last column of each row as text.
-    fn texts(connection: &mut Self::Connection, sql: String) -> impl Reply<Vec<(String, String)>>;
+    /// Runs unprepared SQL and returns its rows, whatever the types of their columns.
+    fn fetch_raw(
+        connection: &mut Self::Connection,
+        sql: String,
+    ) -> impl Future<Output = sqlx::Result<Vec<RawRow>>> + Send;
+}
+
+/// Implements `fetch_raw`. The driver must be able to decode any column as `$value`.
+#[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
+macro_rules! fetch_raw_as {
+    ($value:ty) => {
+        async fn fetch_raw(connection: &mut Self::Connection, sql: String) -> sqlx::Result<Vec<RawRow>> {
+            use sqlx::Row as _;
+
+            let read = |row: &Self::Row, column: usize| {
+                let value: Option<$value> = row.try_get_unchecked(column)?;
+                Ok(value.map(Vec::from))
+            };
+            let rows = sqlx::raw_sql(sqlx::AssertSqlSafe(sql)).fetch_all(connection).await?;
+            rows.iter().map(|row| (0..row.len()).map(|column| read(row, column)).collect()).collect()
+        }
+    };
 }
 
 #[cfg(feature = "postgres")]
 impl Snapshot for sqlx::Postgres {
-    const TABLES: &str = "SELECT format('%I.%I', schemaname, tablename), \
-        format('SELECT coalesce(md5(string_agg(t::text, '' '' ORDER BY t::text)), '''') FROM %I.%I AS t', schemaname, tablename) \
-        FROM pg_tables WHERE schemaname NOT IN ('pg_catalog', 'information_schema') ORDER BY 1";
+    // Schemas that start with `pg_` hold the catalog and temporary tables, which other sessions cannot read.
+    const LIST_TABLES: &str = "
+        SELECT format('%I.%I', schemaname, tablename), format('SELECT * FROM %I.%I', schemaname, tablename)
+        FROM pg_tables
+        WHERE schemaname !~ '^pg_' AND schemaname <> 'information_schema'";
 
-    async fn texts(connection: &mut Self::Connection, sql: String) -> sqlx::Result<Vec<(String, String)>> {
-        use sqlx::Row as _;
-
-        let rows = sqlx::raw_sql(sqlx::AssertSqlSafe(sql)).fetch_all(connection).await?;
-        rows.iter().map(|row| Ok((row.try_get_unchecked(0)?, row.try_get_unchecked(row.len() - 1)?))).collect()
-    }
+    fetch_raw_as!(String);
 }
 
 #[cfg(feature = "mysql")]
 impl Snapshot for sqlx::MySql {
-    const TABLES: &str = "SELECT table_name, concat('CHECKSUM TABLE `', table_name, '`') FROM information_schema.tables \
-        WHERE table_schema = database() AND table_type = 'BASE TABLE' ORDER BY 1";
+    // The checksum covers invisible columns. It is not enough alone: it ignores where one value ends and the next begins.
+    const LIST_TABLES: &str = "
+        SELECT name, concat('SELECT * FROM ', quoted, '; CHECKSUM TABLE ', quoted)
+        FROM (
+            SELECT table_name AS name, concat('`', replace(table_name, '`', '``'), '`') AS quoted
+            FROM information_schema.tables
+            WHERE table_schema = database() AND table_type IN ('BASE TABLE', 'SYSTEM VERSIONED')
+        ) AS listed";
 
-    async fn texts(connection: &mut Self::Connection, sql: String) -> sqlx::Result<Vec<(String, String)>> {
-        use sqlx::Row as _;
-
-        let rows = sqlx::raw_sql(sqlx::AssertSqlSafe(sql)).fetch_all(connection).await?;
-        rows.iter().map(|row| Ok((row.try_get_unchecked(0)?, row.try_get_unchecked(row.len() - 1)?))).collect()
-    }
+    fetch_raw_as!(Vec<u8>);
 }
 
 #[cfg(feature = "sqlite")]
 impl Snapshot for sqlx::Sqlite {
-    const TABLES: &str = "SELECT t.name, 'SELECT coalesce(group_concat(line, char(10)), '''') FROM (SELECT ' \
-        || group_concat('quote(\"' || c.name || '\")', '||') || ' AS line FROM \"' || t.name || '\" ORDER BY 1)' \
-        FROM sqlite_schema AS t, pragma_table_info(t.name) AS c WHERE t.type = 'table' AND t.name NOT LIKE 'sqlite_%' \
-        GROUP BY t.name ORDER BY 1";
+    // `%w` escapes an identifier. GLOB is used because `_` is a wildcard in LIKE.
+    const LIST_TABLES: &str = r#"
+        SELECT name, printf('SELECT * FROM main."%w"', name)
+        FROM sqlite_schema
+        WHERE type = 'table' AND name NOT GLOB 'sqlite_*'"#;
 
-    async fn texts(connection: &mut Self::Connection, sql: String) -> sqlx::Result<Vec<(String, String)>> {
-        use sqlx::Row as _;
-
-        let rows = sqlx::raw_sql(sqlx::AssertSqlSafe(sql)).fetch_all(connection).await?;
-        rows.iter().map(|row| Ok((row.try_get_unchecked(0)?, row.try_get_unchecked(row.len() - 1)?))).collect()
-    }
+    fetch_raw_as!(Vec<u8>);
 }

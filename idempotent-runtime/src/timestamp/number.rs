@@ -1,0 +1,96 @@
+//! The types that a sequence's `number` accepts.
+
+use std::time::SystemTime;
+
+use super::unix::{Timestamp as _, UnixMillis, UnixSeconds};
+
+/// The kind of value that was given as a sequence number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NumberKind {
+    /// A version or an offset.
+    Integer,
+    /// Microseconds since the Unix epoch.
+    Timestamp,
+    /// The value is absent or has the wrong type.
+    Invalid,
+}
+
+/// An integer, a timestamp, a JSON value, or an `Option` of one of these.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be a sequence number",
+    label = "expected an integer that fits `i64`, or a timestamp",
+    note = "use the message's version, offset or timestamp, as in `number = \"order.version\"`",
+    note = "Kinesis and DynamoDB Streams sequence numbers and Redis stream ids do not fit `i64`: use them as the key instead of `sequence`, as in `key = \"{{record.sequence_number}}\"`",
+    note = "for timestamps from other crates or `serde_json::Value`, enable the `chrono`, `time`, `jiff` or `json` feature"
+)]
+pub trait Number {
+    /// Returns the number to store, or `None` if there is none that fits `i64`.
+    fn number(&self) -> Option<i64>;
+
+    /// Returns what the value is. This says how to interpret the number, or why there is none.
+    fn kind(&self) -> NumberKind {
+        NumberKind::Integer
+    }
+}
+
+macro_rules! impl_for_integers {
+    ($($ty:ty),*) => {$(
+        #[diagnostic::do_not_recommend]
+        impl Number for $ty {
+            fn number(&self) -> Option<i64> {
+                i64::try_from(*self).ok()
+            }
+        }
+    )*};
+}
+
+impl_for_integers!(i8, i16, i32, i64, i128, isize, u8, u16, u32, u64, u128, usize);
+
+macro_rules! impl_for_timestamp {
+    ($ty:ty $(where $($generics:tt)*)?) => {
+        #[diagnostic::do_not_recommend]
+        impl<$($($generics)*)?> Number for $ty {
+            fn number(&self) -> Option<i64> {
+                Some(self.unix_micros())
+            }
+
+            fn kind(&self) -> NumberKind {
+                NumberKind::Timestamp
+            }
+        }
+    };
+}
+
+impl_for_timestamp!(SystemTime);
+impl_for_timestamp!(UnixSeconds);
+impl_for_timestamp!(UnixMillis);
+#[cfg(feature = "chrono")]
+impl_for_timestamp!(chrono::DateTime<Tz> where Tz: chrono::TimeZone);
+#[cfg(feature = "time")]
+impl_for_timestamp!(time::OffsetDateTime);
+#[cfg(feature = "jiff")]
+impl_for_timestamp!(jiff::Timestamp);
+#[cfg(feature = "jiff")]
+impl_for_timestamp!(jiff::ZonedDateTime);
+
+#[diagnostic::do_not_recommend]
+impl<T: Number + ?Sized> Number for &T {
+    fn number(&self) -> Option<i64> {
+        (**self).number()
+    }
+
+    fn kind(&self) -> NumberKind {
+        (**self).kind()
+    }
+}
+
+#[diagnostic::do_not_recommend]
+impl<T: Number> Number for Option<T> {
+    fn number(&self) -> Option<i64> {
+        self.as_ref()?.number()
+    }
+
+    fn kind(&self) -> NumberKind {
+        self.as_ref().map_or(NumberKind::Invalid, T::kind)
+    }
+}

@@ -1,0 +1,90 @@
+//! Converts timestamp types to Unix time.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// A point in time, for the `occurred_at` option.
+///
+/// Implemented for [`SystemTime`], [`UnixSeconds`] and [`UnixMillis`], and, with the feature named after each crate,
+/// for `chrono::DateTime`, `time::OffsetDateTime`, `jiff::Timestamp` and `jiff::ZonedDateTime`. These types can also be the
+/// `number` of a `sequence`.
+///
+/// Integers do not implement it because their unit is unknown. Declare such a field as [`UnixSeconds`] or
+/// [`UnixMillis`].
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` does not implement `Timestamp`",
+    label = "expected a timestamp",
+    note = "an integer has no unit: use `idempotent_runtime::UnixSeconds` or `UnixMillis`"
+)]
+pub trait Timestamp {
+    /// Returns the microseconds since 1970-01-01 00:00 UTC. Earlier times are negative.
+    fn unix_micros(&self) -> i64;
+}
+
+/// Seconds since 1970-01-01 00:00 UTC, such as Stripe's `created` field.
+///
+/// With the `serde` feature, it is serialized as a plain integer.
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct UnixSeconds(pub i64);
+
+/// Milliseconds since 1970-01-01 00:00 UTC, such as a Kafka record's timestamp.
+///
+/// With the `serde` feature, it is serialized as a plain integer.
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct UnixMillis(pub i64);
+
+impl Timestamp for UnixSeconds {
+    fn unix_micros(&self) -> i64 {
+        self.0.saturating_mul(1_000_000)
+    }
+}
+
+impl Timestamp for UnixMillis {
+    fn unix_micros(&self) -> i64 {
+        self.0.saturating_mul(1_000)
+    }
+}
+
+impl Timestamp for SystemTime {
+    fn unix_micros(&self) -> i64 {
+        match self.duration_since(UNIX_EPOCH) {
+            Ok(after) => i64::try_from(after.as_micros()).unwrap_or(i64::MAX),
+            Err(before) => i64::try_from(before.duration().as_micros()).map_or(i64::MIN, |micros| -micros),
+        }
+    }
+}
+
+#[cfg(feature = "chrono")]
+impl<Tz: chrono::TimeZone> Timestamp for chrono::DateTime<Tz> {
+    fn unix_micros(&self) -> i64 {
+        self.timestamp_micros()
+    }
+}
+
+#[cfg(feature = "time")]
+impl Timestamp for time::OffsetDateTime {
+    fn unix_micros(&self) -> i64 {
+        self.unix_timestamp().saturating_mul(1_000_000).saturating_add(i64::from(self.microsecond()))
+    }
+}
+
+impl<T: Timestamp + ?Sized> Timestamp for &T {
+    fn unix_micros(&self) -> i64 {
+        (**self).unix_micros()
+    }
+}
+
+#[cfg(feature = "jiff")]
+impl Timestamp for jiff::Timestamp {
+    fn unix_micros(&self) -> i64 {
+        self.as_microsecond()
+    }
+}
+
+#[cfg(feature = "jiff")]
+impl Timestamp for jiff::ZonedDateTime {
+    fn unix_micros(&self) -> i64 {
+        self.timestamp().as_microsecond()
+    }
+}

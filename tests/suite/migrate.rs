@@ -1,11 +1,11 @@
-//! `migrate`: at every start, from any number of instances.
+//! `migrate` at startup. Upgrades, schemas and foreign tables are tested in `tests/compat`.
 
 use idempotent_runtime::{Error, Outcome, migrate};
 use sqlx::pool::PoolOptions;
 use tokio::task::JoinSet;
 
 use crate::Db;
-use crate::suite::harness::{World, beginning_with};
+use crate::suite::harness::{World, beginning_with, deliver_to};
 
 #[tokio::test]
 async fn sixteen_instances_migrate_at_once() {
@@ -22,11 +22,10 @@ async fn sixteen_instances_migrate_at_once() {
 }
 
 #[tokio::test]
-async fn another_start_changes_nothing() {
+async fn a_second_call_keeps_claims_and_the_applications_migrations() {
     let world = World::new().await;
-    // What sqlx's own migrations leave.
     world.run("CREATE TABLE _sqlx_migrations (version bigint PRIMARY KEY, description text NOT NULL)").await;
-    world.run("INSERT INTO _sqlx_migrations VALUES (1, 'of the application')").await;
+    world.run("INSERT INTO _sqlx_migrations VALUES (1, 'accounts')").await;
     assert!(world.deliver("m").await.unwrap().is_processed());
     migrate(&world.pool).await.unwrap();
     assert_eq!(world.deliver("m").await.unwrap(), Outcome::Duplicate);
@@ -35,39 +34,42 @@ async fn another_start_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_table_of_somebody_else_is_left_alone() {
+async fn a_foreign_table_is_rejected_until_it_is_renamed() {
     let world = World::new().await;
     world.run("DROP TABLE processed_messages").await;
     world.run("CREATE TABLE processed_messages (id bigint PRIMARY KEY, expires_at bigint)").await;
     world.run("INSERT INTO processed_messages VALUES (1, 2)").await;
-    let refused = migrate(&world.pool).await.unwrap_err();
-    assert!(matches!(Error::find(&refused), Some(Error::NotMigrated { .. })), "{refused}");
+    let error = migrate(&world.pool).await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
     assert_eq!(world.number("SELECT expires_at FROM processed_messages WHERE id = 1").await, 2);
 
-    // Out of the way, it no longer matters.
-    world.run("ALTER TABLE processed_messages RENAME TO of_somebody_else").await;
+    world.run("ALTER TABLE processed_messages RENAME TO theirs").await;
     migrate(&world.pool).await.unwrap();
     assert!(world.deliver("m").await.unwrap().is_processed());
 }
 
 /// Otherwise a redelivery would be another row, and run again.
 #[tokio::test]
-async fn a_copy_without_its_primary_key_is_refused() {
+async fn a_copy_without_its_primary_key_is_rejected() {
     let world = World::new().await;
     world.run("CREATE TABLE copy AS SELECT * FROM processed_messages").await;
     world.run("DROP TABLE processed_messages; ALTER TABLE copy RENAME TO processed_messages").await;
-    let refused = match migrate(&world.pool).await {
-        Ok(()) => world.deliver("m").await.map(drop),
-        refused => refused,
-    };
-    let refused = refused.unwrap_err();
-    assert!(matches!(Error::find(&refused), Some(Error::NotMigrated { .. })), "{refused}");
+    let error = migrate(&world.pool).await.unwrap_err();
+    assert!(error.to_string().contains("no primary key"), "{error}");
+    assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
 }
 
 #[tokio::test]
-async fn who_may_not_create_the_tables_is_told_so() {
+async fn a_read_only_session_gets_the_databases_error() {
     let database = crate::database().await;
     let pool = beginning_with(crate::READ_ONLY).connect(database.url()).await.unwrap();
     let error = migrate(&pool).await.unwrap_err();
     assert!(Error::find(&error).is_none(), "{error}");
+}
+
+#[tokio::test]
+async fn current_tables_are_checked_without_waiting_for_deliveries() {
+    let world = World::new().await;
+    let outcome = deliver_to(&world.pool, "m", async |_| migrate(&world.pool).await).await;
+    assert_eq!(outcome.unwrap(), Outcome::Processed(()));
 }

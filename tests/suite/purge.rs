@@ -1,4 +1,4 @@
-//! `purge`: any number at once, and given up at any time.
+//! Concurrent and cancelled purges.
 
 use idempotent_runtime::{deliver_each, purge};
 use sqlx::pool::PoolOptions;
@@ -7,7 +7,7 @@ use crate::Db;
 use crate::suite::harness::{World, beginning_with, claim, drop_after, record};
 
 impl World {
-    /// Claims that are past their retention, and one that is not.
+    /// Stores `count` expired claims, and one that has not expired.
     async fn with_expired(count: usize, options: PoolOptions<Db>) -> Self {
         let world = Self::with(options).await;
         let messages = (0..count).map(|id| (claim(&id.to_string()), id)).collect();
@@ -20,8 +20,7 @@ impl World {
 }
 
 #[tokio::test]
-async fn purges_at_once_share_the_work() {
-    // Whatever the application's transactions see of each other.
+async fn concurrent_purges_share_the_work_at_any_isolation_level() {
     for isolation in crate::ISOLATION {
         let world = World::with_expired(600, beginning_with(isolation)).await;
         let purge = || purge(&world.pool);
@@ -32,7 +31,7 @@ async fn purges_at_once_share_the_work() {
 }
 
 #[tokio::test]
-async fn a_purge_may_be_dropped_half_way() {
+async fn a_cancelled_purge_leaves_the_pool_healthy() {
     let world = World::with_expired(600, PoolOptions::new().max_connections(2)).await;
     for polls in 1..20 {
         drop_after(polls, purge(&world.pool)).await;

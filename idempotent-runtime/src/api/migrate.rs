@@ -1,32 +1,179 @@
-//! Creates the tables.
+//! Creates and upgrades the tables.
+
+use std::time::Duration;
 
 use sqlx::Pool;
+use tokio::time::{Instant, sleep};
 
-use super::position::position;
-use crate::claim::Claim;
 use crate::database::Database;
-use crate::pipeline::errors::map_table_error;
-use crate::store::guard::read;
+use crate::store::guard::{ConnectionGuard, read};
+use crate::store::schema::tables::{SchemaMismatch, State, Tables, not_migrated};
+use crate::store::schema::watchdog::while_active;
+use crate::store::timeout::with_timeout;
 
-/// Creates the tables, unless they are there.
+/// How long a migration is retried while other sessions hold the locks that it needs.
+const CONTENTION_TIMEOUT: Duration = Duration::from_mins(10);
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(20);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// Creates the tables `processed_messages` and `processed_messages_positions`, or upgrades them in place.
 ///
-/// Call it at every start: any number of instances may do so at once. It does not touch the application's own
-/// migrations. To let those create the tables instead, copy the file of your database from the crate's `src`:
-/// `postgres.sql`, `mysql.sql` or `sqlite.sql`. Should a later version need other tables, its changelog says how to change
-/// these.
+/// Call it at every startup. Any number of instances may call it at once. If the tables are up to date, it only reads
+/// the catalog, so it blocks no delivery and needs no DDL rights. It also restores a missing index on `expires_at`, and
+/// logs a warning if it cannot.
+///
+/// It does not touch `_sqlx_migrations`. To manage the tables with your own migrations, copy the SQL files from the
+/// crate's `migrations` folder, as the [guide](crate::guide)'s page on upgrading describes.
+///
+/// # PostgreSQL schemas
+///
+/// Like a delivery, `migrate` finds the tables through `search_path`. If they are not in the first schema of the path,
+/// it keeps using them, because new tables would hide their claims, and logs a warning. Tenants that share tables this
+/// way also share keys: give each its own tables with `migrate_in`, or make the tenant the `sender`.
+///
+/// # Timeouts
+///
+/// A change that waits for a lock backs off so that deliveries can proceed, and is retried for ten minutes. A change
+/// that is running has no time limit. Every 20 seconds, an extra connection checks that the server is still working on
+/// it, so a dead connection causes an error within two minutes.
 ///
 /// # Errors
 ///
-/// The database's, and [`Error::NotMigrated`](crate::Error::NotMigrated) if a table of that name belongs to somebody else.
+/// Returns [`Error::NotMigrated`](crate::Error::NotMigrated) if one of the names is taken by a table that is not this
+/// library's, in which case nothing is changed, or if the database refuses an upgrade. Other database errors are
+/// returned as they are.
+///
+/// # Cancel safety
+///
+/// If the future is dropped or the process is killed, no row is lost, and the next call completes the migration.
 pub async fn migrate<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
-    // Where they are, nothing is created: even an index that exists would wait for all deliveries, and make the next
-    // ones wait.
-    if read(pool, async |connection| DB::number(connection, DB::EXISTS).await).await? == 0 {
-        DB::execute(&mut *pool.acquire().await?, DB::SCHEMA).await.map_err(map_table_error::<DB>)?;
+    migrate_with_retries(pool, None).await
+}
+
+/// Creates or upgrades the tables in a PostgreSQL schema, regardless of `search_path`.
+///
+/// The schema is created if it does not exist. `schema` is its exact name: it is case-sensitive, and needs no quoting.
+/// In all other respects, this function behaves like [`migrate`].
+///
+/// The pool's settings do not change. Deliveries and [`purge`](crate::purge()) use the tables on connections whose
+/// `search_path` starts with the schema:
+///
+/// ```
+/// use sqlx::postgres::{PgConnectOptions, PgPool};
+///
+/// async fn connect_tenant_a(options: PgConnectOptions) -> sqlx::Result<PgPool> {
+///     let pool = PgPool::connect_with(options.options([("search_path", "tenant_a,public")])).await?;
+///     idempotent_runtime::migrate_in(&pool, "tenant_a").await?;
+///     Ok(pool)
+/// }
+/// ```
+///
+/// New tables start empty. If the tenant has used the tables of another schema, copy its rows before it resumes.
+///
+/// # Errors
+///
+/// Returns [`sqlx::Error::InvalidArgument`] if the name is empty, is longer than 63 bytes, contains a NUL character, or
+/// is reserved (`$user`, `pg_*`). Otherwise it fails as [`migrate`] does.
+#[cfg(feature = "postgres")]
+pub async fn migrate_in(pool: &sqlx::PgPool, schema: &str) -> sqlx::Result<()> {
+    // PostgreSQL truncates longer names, which could give two tenants one schema.
+    let problem = if !(1..=63).contains(&schema.len()) {
+        "it must be 1 to 63 bytes long"
+    } else if schema.contains('\0') {
+        "it contains a NUL character"
+    } else if schema == "$user" || schema.starts_with("pg_") {
+        "PostgreSQL reserves it"
+    } else {
+        return migrate_with_retries(pool, Some(schema)).await;
+    };
+    Err(sqlx::Error::InvalidArgument(format!("invalid schema name {schema:?}: {problem}")))
+}
+
+async fn migrate_with_retries<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) -> sqlx::Result<()> {
+    let start = Instant::now();
+    loop {
+        match try_migrate(pool, schema).await {
+            Err(sqlx::Error::Database(error)) if DB::is_contention(&*error) && start.elapsed() < CONTENTION_TIMEOUT => {
+                tracing::info!(%error, "the migration is waiting for another session");
+            }
+            result => return result,
+        }
+        sleep(start.elapsed().clamp(MIN_RETRY_DELAY, MAX_RETRY_DELAY)).await;
     }
-    // Another table may have one of the names. Reading from them shows that.
-    read(pool, async |connection| DB::fetch_claim(connection, &Claim::without_key("migrate")).await)
-        .await
-        .map_err(map_table_error::<DB>)?;
-    position(pool, "", "", "").await.map(drop)
+}
+
+async fn try_migrate<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) -> sqlx::Result<()> {
+    let owned_schema = schema.map(str::to_owned);
+    let tables = read(pool, async move |connection| inspect::<DB>(connection, owned_schema.as_deref()).await).await?;
+    if let Some(SchemaMismatch { table_schema, current_schema }) = tables.schema_mismatch() {
+        tracing::warn!(
+            "using the tables in schema {table_schema:?}, although the current schema is {current_schema:?}. If tenants \
+             share these tables, one tenant's key makes another's message a duplicate: give each tenant its own tables \
+             with `migrate_in`, or make the tenant the `sender`"
+        );
+    }
+    if tables.are_current() && tables.claims.has_expiry_index {
+        return Ok(());
+    }
+
+    match run_migration(pool, schema).await {
+        // Only the index is missing, and deliveries do not need it.
+        Err(sqlx::Error::Database(error)) if tables.are_current() => {
+            tracing::warn!(
+                %error,
+                "cannot create the index on `processed_messages (expires_at)`, which `purge` needs: unless another \
+                 instance is creating it, run `migrate` or `0003_create_expiry_index.sql` as the table's owner"
+            );
+            Ok(())
+        }
+        Err(sqlx::Error::Database(error)) if tables.any(&State::Format1) && !DB::is_contention(&*error) => {
+            Err(not_migrated(format!(
+                "cannot upgrade the tables of idempotent-runtime ({error}): remove the cause, and run `migrate` or the \
+                 crate's SQL migrations with an account that may alter them"
+            )))
+        }
+        result => result,
+    }
+}
+
+async fn run_migration<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) -> sqlx::Result<()> {
+    let mut guard = ConnectionGuard::acquire(pool).await?;
+    let session = with_timeout(DB::run_script(guard.connection(), DB::BEGIN_MIGRATION)).await?.concat().pop();
+    while_active(pool, session, apply_and_commit::<DB>(guard.connection(), schema)).await?;
+    guard.release();
+    Ok(())
+}
+
+async fn apply_and_commit<DB: Database>(connection: &mut DB::Connection, schema: Option<&str>) -> sqlx::Result<()> {
+    if let Some(schema) = schema {
+        DB::create_schema(connection, schema).await?;
+    }
+    // Another instance may have done the work while this one waited for the lock.
+    let tables = inspect::<DB>(connection, schema).await?;
+
+    if tables.any(&State::Missing) {
+        // Create a missing table beside the existing one, so that no new table hides stored rows.
+        if let Some(mismatch) = tables.schema_mismatch() {
+            DB::use_schema(connection, &mismatch.table_schema).await?;
+        }
+        DB::run_script(connection, DB::CREATE_TABLES).await?;
+    }
+    if tables.any(&State::Format1) {
+        tracing::info!("upgrading the tables from format 1");
+        DB::upgrade_format_1(connection).await?;
+    }
+    if !tables.claims.has_expiry_index {
+        DB::create_expiry_index(connection).await?;
+    }
+    DB::run_script(connection, DB::END_MIGRATION).await.map(drop)
+}
+
+/// Finds the tables, and fails if either is foreign. The connection must be in a transaction if `schema` is given.
+async fn inspect<DB: Database>(connection: &mut DB::Connection, schema: Option<&str>) -> sqlx::Result<Tables> {
+    if let Some(schema) = schema {
+        DB::use_schema(connection, schema).await?;
+    }
+    let tables = Tables::inspect::<DB>(connection).await?;
+    tables.check_ownership()?;
+    Ok(tables)
 }

@@ -1,47 +1,65 @@
-//! Deleting claims past their retention.
+//! Deletes expired claims.
 
 use std::time::{Duration, Instant};
 
 use sqlx::Pool;
+use tokio::time::sleep;
 
 use crate::database::Database;
 use crate::pipeline::errors::map_table_error;
 use crate::store::guard::ConnectionGuard;
 use crate::store::interface::Failure;
+use crate::store::schema::tables::Tables;
+use crate::store::timeout::with_timeout;
 
-/// Deletes the claims that are past their retention, by the database's clock, and says how many.
+const MAX_PAUSE: Duration = Duration::from_millis(25);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Deletes the claims whose retention has passed by the database's clock, and returns their number.
 ///
-/// It works in short batches beside the deliveries; any number of instances may purge at once.
+/// It deletes in short batches, so deliveries continue meanwhile. Any number of instances may purge at once.
 ///
 /// # Errors
 ///
-/// The database's.
+/// Returns [`Error::NotMigrated`](crate::Error::NotMigrated), and deletes nothing, if `processed_messages` is missing,
+/// needs an upgrade, or is not this library's table. Fails with an I/O error if a batch gets no reply within a minute.
+/// Other database errors are returned as they are.
+///
+/// # Cancel safety
+///
+/// Each batch commits on its own. If the future is dropped, the next call deletes the rest.
 pub async fn purge<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<u64> {
+    let mut guard = ConnectionGuard::acquire(pool).await?;
+    let tables = with_timeout(Tables::inspect::<DB>(guard.connection())).await?;
+    tables.claims.require_current()?;
+
     let mut purged = 0;
     loop {
-        let mut guard = ConnectionGuard::acquire(pool).await?;
         let start = Instant::now();
-        let batch = match DB::execute(guard.connection(), DB::PURGE).await {
+        match delete_batch(guard).await {
+            Ok(0) => return Ok(purged),
+            Ok(deleted) => purged += deleted,
             // Another node of a cluster has purged the same claims.
-            Err(error) if DB::classify(&error) == Failure::Conflict => None,
-            batch => Some(batch.map_err(map_table_error::<DB>)?),
-        };
-        if batch.is_some() {
-            guard.release();
-        } else {
-            drop(guard);
+            Err(error) if DB::classify(&error) == Failure::Conflict => {}
+            Err(error) => return Err(map_table_error::<DB>(error)),
         }
-        if batch == Some(0) {
-            return Ok(purged);
-        }
-        purged += batch.unwrap_or_default();
-        // Lets the others work, for as long as it did itself.
-        tokio::time::sleep(start.elapsed().min(Duration::from_millis(25))).await;
+        // Yield to deliveries for as long as the batch took.
+        sleep(start.elapsed().min(MAX_PAUSE)).await;
+        guard = ConnectionGuard::acquire(pool).await?;
     }
 }
 
-/// Purges at intervals, until the pool is closed. The first purge comes after the first interval, so that messages
-/// which were redelivered while the service was down still find their claims.
+async fn delete_batch<DB: Database>(mut guard: ConnectionGuard<DB>) -> sqlx::Result<u64> {
+    let deleted = with_timeout(DB::execute(guard.connection(), DB::PURGE)).await?;
+    guard.release();
+    Ok(deleted)
+}
+
+/// Calls [`purge`] at an interval, until the pool is closed.
+///
+/// The first purge runs after the first interval, so that messages which were redelivered while the service was down
+/// still find their claims. An interval shorter than a second counts as one second. A failed purge is logged, and
+/// retried after the next interval.
 ///
 /// ```
 /// # async fn example(pool: sqlx::SqlitePool) {
@@ -50,15 +68,12 @@ pub async fn purge<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<u64> {
 /// tokio::spawn(idempotent_runtime::purge_every(pool.clone(), Duration::from_hours(1)));
 /// # }
 /// ```
-///
-/// An interval under a second counts as one second. What goes wrong is logged, and tried again after the next interval.
-#[expect(clippy::manual_async_fn, reason = "the signature promises that it can be spawned")]
+#[expect(clippy::manual_async_fn, reason = "the signature promises that the future can be spawned")]
 pub fn purge_every<DB: Database>(pool: Pool<DB>, interval: Duration) -> impl Future<Output = ()> + Send + 'static {
     async move {
-        let mut closed = pool.close_event();
         let purging = async {
             loop {
-                tokio::time::sleep(interval.max(Duration::from_secs(1))).await;
+                sleep(interval.max(MIN_INTERVAL)).await;
                 match purge(&pool).await {
                     Ok(claims) => {
                         if claims > 0 {
@@ -71,7 +86,6 @@ pub fn purge_every<DB: Database>(pool: Pool<DB>, interval: Duration) -> impl Fut
                 }
             }
         };
-        // It ends with the pool.
-        let _: Result<(), _> = closed.do_until(purging).await;
+        let _: Result<(), _> = pool.close_event().do_until(purging).await;
     }
 }

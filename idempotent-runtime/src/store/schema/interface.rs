@@ -1,0 +1,73 @@
+//! What a migration needs from each database.
+
+use sqlx::error::DatabaseError;
+
+use crate::store::interface::{Reply, Store};
+
+/// The schema operations of one database.
+///
+/// None of them applies a timeout, because DDL on a large table can take any time. See the `watchdog` module.
+pub trait Schema: Store {
+    /// Describes both tables without locking them, as rows of table name, property and value.
+    ///
+    /// | property | value |
+    /// |---|---|
+    /// | `column` | the name of a column |
+    /// | `unique_key` | the columns of a unique key, separated by commas |
+    /// | `expiry_index` | the name of an index that `purge` can use |
+    /// | `view` | present if the table is a view, whose keys and indexes are unknown |
+    /// | `other_schema`, `current_schema` | present if the table was found outside the current schema |
+    const DESCRIBE_TABLES: &'static str;
+
+    /// Prepares the connection for DDL. On a server, it returns one row, which holds the session's id.
+    const BEGIN_MIGRATION: &'static str;
+
+    /// Commits, and restores the connection's settings.
+    const END_MIGRATION: &'static str;
+
+    /// Creates the tables that are missing from the current schema.
+    const CREATE_TABLES: &'static str;
+
+    /// Selects the ids of the sessions that are running a statement. `None` if the database has no server.
+    const ACTIVE_SESSIONS: Option<&'static str>;
+
+    /// Runs statements, and returns their rows as text.
+    fn run_script(connection: &mut Self::Connection, sql: &str) -> impl Reply<Vec<Vec<String>>>;
+
+    fn upgrade_format_1(connection: &mut Self::Connection) -> impl Reply<()>;
+
+    fn create_expiry_index(connection: &mut Self::Connection) -> impl Reply<()>;
+
+    /// Resolves table names in this schema alone until the transaction ends. Only PostgreSQL has schemas.
+    fn use_schema(_connection: &mut Self::Connection, _name: &str) -> impl Reply<()> {
+        async { Ok(()) }
+    }
+
+    /// Creates a schema unless it exists.
+    fn create_schema(_connection: &mut Self::Connection, _name: &str) -> impl Reply<()> {
+        async { Ok(()) }
+    }
+
+    /// Returns whether a migration failed only because another session held a lock, or made the same change first.
+    fn is_contention(error: &dyn DatabaseError) -> bool;
+}
+
+/// Implements [`Schema::run_script`]. A generic function would need several of sqlx's bounds on every caller.
+#[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
+macro_rules! impl_run_script {
+    () => {
+        async fn run_script(connection: &mut Self::Connection, sql: &str) -> sqlx::Result<Vec<Vec<String>>> {
+            use sqlx::{Executor as _, Row as _};
+
+            let rows = connection.fetch_all(sqlx::raw_sql(sqlx::AssertSqlSafe(sql))).await?;
+            rows.iter().map(|row| (0..row.len()).map(|index| row.try_get_unchecked(index)).collect()).collect()
+        }
+    };
+}
+#[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
+pub(super) use impl_run_script;
+
+#[cfg(any(feature = "postgres", feature = "sqlite"))]
+pub(super) fn quote_identifier(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}

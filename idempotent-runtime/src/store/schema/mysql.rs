@@ -1,0 +1,65 @@
+//! Migrations on MySQL and MariaDB.
+//!
+//! They take no lock, because `GET_LOCK` does not span the nodes of a Galera cluster. Each step is atomic, and an instance
+//! that loses the race for one starts again.
+
+use sqlx::error::DatabaseError;
+use sqlx::mysql::MySqlDatabaseError;
+use sqlx::{MySql, MySqlConnection};
+
+use super::interface::{Schema, impl_run_script};
+
+const UPGRADE_FORMAT_1: &str = include_str!("../../../migrations/mysql/0002_upgrade_format_1.sql");
+const CREATE_EXPIRY_INDEX: &str = include_str!("../../../migrations/mysql/0003_create_expiry_index.sql");
+
+impl Schema for MySql {
+    // The upgrade's last step drops the default of the positions' `token`. The column is left out until then, so that an
+    // interrupted upgrade is resumed.
+    const DESCRIBE_TABLES: &str = "
+        SELECT table_name, 'column', column_name FROM information_schema.columns
+        WHERE table_schema = database() AND table_name IN ('processed_messages', 'processed_messages_positions')
+            AND NOT (table_name = 'processed_messages_positions' AND column_name = 'token' AND column_default <=> '-1');
+
+        SELECT table_name, 'unique_key', group_concat(column_name) FROM information_schema.statistics
+        WHERE table_schema = database() AND table_name IN ('processed_messages', 'processed_messages_positions')
+            AND non_unique = 0 AND column_name IS NOT NULL
+        GROUP BY table_name, index_name;
+
+        SELECT table_name, 'expiry_index', index_name FROM information_schema.statistics
+        WHERE table_schema = database() AND table_name = 'processed_messages' AND index_name = 'expires_at'";
+
+    // - DDL that waits for a table lock blocks every later delivery, so it gives up after two seconds and is retried.
+    // - The SQL files build statements from literals, which some character sets cannot hold.
+    // - MariaDB, which alone reads `/*M! */`, would apply the application's statement time limit to DDL.
+    // After an error the connection is closed, so these settings never reach the pool.
+    const BEGIN_MIGRATION: &str = "
+        SET @idempotent_ddl_wait = @@lock_wait_timeout, lock_wait_timeout = 2,
+            @idempotent_collation = @@collation_connection, collation_connection = utf8mb4_general_ci
+            /*M! , @idempotent_time_limit = @@max_statement_time, max_statement_time = 0 */;
+        SELECT connection_id()";
+
+    const END_MIGRATION: &str = "
+        COMMIT;
+        SET lock_wait_timeout = @idempotent_ddl_wait, collation_connection = @idempotent_collation
+            /*M! , max_statement_time = @idempotent_time_limit */";
+
+    const CREATE_TABLES: &str = include_str!("../../../migrations/mysql/0001_create_tables.sql");
+
+    const ACTIVE_SESSIONS: Option<&str> =
+        Some("SELECT id FROM information_schema.processlist WHERE command <> 'Sleep'");
+
+    impl_run_script!();
+
+    async fn upgrade_format_1(connection: &mut MySqlConnection) -> sqlx::Result<()> {
+        Self::run_script(connection, UPGRADE_FORMAT_1).await.map(drop)
+    }
+
+    async fn create_expiry_index(connection: &mut MySqlConnection) -> sqlx::Result<()> {
+        Self::run_script(connection, CREATE_EXPIRY_INDEX).await.map(drop)
+    }
+
+    fn is_contention(error: &dyn DatabaseError) -> bool {
+        // Duplicate column, duplicate index name, lock wait timeout, deadlock.
+        matches!(error.try_downcast_ref().map(MySqlDatabaseError::number), Some(1060 | 1061 | 1205 | 1213))
+    }
+}

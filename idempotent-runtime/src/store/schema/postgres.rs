@@ -1,0 +1,93 @@
+//! Migrations on PostgreSQL: one transaction under an advisory lock, which also works through PgBouncer.
+
+use sqlx::error::DatabaseError;
+use sqlx::{PgConnection, Postgres};
+
+use super::interface::{Schema, impl_run_script, quote_identifier};
+
+const UPGRADE_FORMAT_1: &str = include_str!("../../../migrations/postgres/0002_upgrade_format_1.sql");
+const CREATE_EXPIRY_INDEX: &str = include_str!("../../../migrations/postgres/0003_create_expiry_index.sql");
+
+impl Schema for Postgres {
+    const DESCRIBE_TABLES: &str = "
+        SELECT relname, property, value
+        FROM pg_class AS class
+        JOIN pg_namespace AS namespace ON namespace.oid = relnamespace
+        CROSS JOIN LATERAL (
+            SELECT 'column', attname::text
+            FROM pg_attribute WHERE attrelid = class.oid AND attnum > 0 AND NOT attisdropped
+            UNION ALL
+            SELECT 'unique_key', string_agg(attname::text, ',')
+            FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey[0:indnkeyatts - 1])
+            WHERE indrelid = class.oid AND indisunique AND indisvalid AND indpred IS NULL
+            GROUP BY indexrelid
+            UNION ALL
+            SELECT 'expiry_index', indexrelid::regclass::text
+            FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = indkey[0]
+            WHERE indrelid = class.oid AND attname = 'expires_at' AND indisvalid AND indpred IS NULL
+            UNION ALL
+            SELECT 'view', '' WHERE relkind = 'v'
+            UNION ALL
+            SELECT 'other_schema', nspname::text WHERE nspname <> current_schema()
+            UNION ALL
+            SELECT 'current_schema', current_schema()::text WHERE nspname <> current_schema()
+        ) AS properties (property, value)
+        WHERE class.oid IN (to_regclass('processed_messages'), to_regclass('processed_messages_positions'))";
+
+    // - READ COMMITTED shows what the previous holder of the advisory lock has created.
+    // - DDL that waits for a table lock blocks every later delivery, so it gives up after a second and is retried.
+    // - The application's time limits are meant for its queries. `transaction_timeout` exists since PostgreSQL 17.
+    // - The idle timeout releases the locks if this process vanishes.
+    const BEGIN_MIGRATION: &str = "
+        BEGIN ISOLATION LEVEL READ COMMITTED;
+        DO $$ BEGIN
+            PERFORM set_config('lock_timeout', '1s', true);
+            PERFORM set_config('statement_timeout', '0', true);
+            PERFORM set_config('transaction_timeout', '0', true) WHERE current_setting('transaction_timeout', true) <> '0';
+            PERFORM set_config('idle_in_transaction_session_timeout', '1min', true);
+        END $$;
+        SELECT pg_backend_pid() FROM pg_advisory_xact_lock(hashtext('processed_messages'))";
+
+    const END_MIGRATION: &str = "COMMIT";
+
+    const CREATE_TABLES: &str = include_str!("../../../migrations/postgres/0001_create_tables.sql");
+
+    // Unlike `state`, the wait event does not depend on `track_activities`.
+    const ACTIVE_SESSIONS: Option<&str> =
+        Some("SELECT pid FROM pg_stat_activity WHERE wait_event_type IS DISTINCT FROM 'Client'");
+
+    impl_run_script!();
+
+    async fn upgrade_format_1(connection: &mut PgConnection) -> sqlx::Result<()> {
+        Self::run_script(connection, UPGRADE_FORMAT_1).await.map(drop)
+    }
+
+    async fn create_expiry_index(connection: &mut PgConnection) -> sqlx::Result<()> {
+        Self::run_script(connection, CREATE_EXPIRY_INDEX).await.map(drop)
+    }
+
+    async fn use_schema(connection: &mut PgConnection, name: &str) -> sqlx::Result<()> {
+        let query = sqlx::query("SELECT set_config('search_path', quote_ident($1), true)");
+        query.bind(name).persistent(false).execute(connection).await.map(drop)
+    }
+
+    async fn create_schema(connection: &mut PgConnection, name: &str) -> sqlx::Result<()> {
+        // CREATE SCHEMA IF NOT EXISTS requires the right to create schemas even if this one exists.
+        let query =
+            sqlx::query_scalar("SELECT has_schema_privilege(oid, 'USAGE') FROM pg_namespace WHERE nspname = $1");
+        match query.bind(name).persistent(false).fetch_optional(&mut *connection).await? {
+            Some(true) => Ok(()),
+            // PostgreSQL would silently leave the schema out of the search path.
+            Some(false) => {
+                let message = format!("permission denied for schema {name:?}: grant USAGE on it to this account");
+                Err(sqlx::Error::Configuration(message.into()))
+            }
+            None => Self::run_script(connection, &format!("CREATE SCHEMA {}", quote_identifier(name))).await.map(drop),
+        }
+    }
+
+    fn is_contention(error: &dyn DatabaseError) -> bool {
+        // lock_not_available, deadlock_detected
+        matches!(error.code().as_deref(), Some("55P03" | "40P01"))
+    }
+}

@@ -1,0 +1,76 @@
+//! Migrations on SQLite: one transaction that holds the write lock.
+
+use sqlx::error::DatabaseError;
+use sqlx::{Sqlite, SqliteConnection};
+
+use super::interface::{Schema, impl_run_script, quote_identifier};
+
+const UPGRADE_FORMAT_1: &str = include_str!("../../../migrations/sqlite/0002_upgrade_format_1.sql");
+const CREATE_EXPIRY_INDEX: &str = include_str!("../../../migrations/sqlite/0003_create_expiry_index.sql");
+const EXPIRY_INDEX_NAME: &str = "processed_messages_expires_at";
+
+const INDEXES_AND_TRIGGERS: &str = "
+    SELECT type, name, sql FROM sqlite_schema
+    WHERE lower(tbl_name) IN ('processed_messages', 'processed_messages_positions')
+        AND type IN ('index', 'trigger') AND sql IS NOT NULL";
+
+impl Schema for Sqlite {
+    const DESCRIBE_TABLES: &str = "
+        WITH
+            tables (table_name) AS (
+                SELECT lower(name) FROM sqlite_schema
+                WHERE lower(name) IN ('processed_messages', 'processed_messages_positions')
+            ),
+            indexed_columns AS (
+                SELECT table_name, list.name AS index_name, list.\"unique\" AS is_unique, info.seqno, info.name
+                FROM tables, pragma_index_list(table_name) AS list, pragma_index_info(list.name) AS info
+                WHERE NOT list.partial AND info.name IS NOT NULL
+            )
+        SELECT table_name, 'column', name FROM tables, pragma_table_xinfo(table_name)
+        UNION ALL
+        SELECT table_name, 'unique_key', group_concat(name) FROM indexed_columns WHERE is_unique GROUP BY index_name
+        UNION ALL
+        SELECT table_name, 'expiry_index', index_name FROM indexed_columns WHERE seqno = 0 AND name = 'expires_at'";
+
+    const BEGIN_MIGRATION: &str = "BEGIN IMMEDIATE";
+
+    const END_MIGRATION: &str = "COMMIT";
+
+    const CREATE_TABLES: &str = include_str!("../../../migrations/sqlite/0001_create_tables.sql");
+
+    const ACTIVE_SESSIONS: Option<&str> = None;
+
+    impl_run_script!();
+
+    /// Rebuilds the tables, and carries their indexes and triggers over, which the SQL file alone cannot do.
+    async fn upgrade_format_1(connection: &mut SqliteConnection) -> sqlx::Result<()> {
+        let objects: Vec<(String, String, String)> =
+            sqlx::query_as(INDEXES_AND_TRIGGERS).fetch_all(&mut *connection).await?;
+        for (kind, name, _) in &objects {
+            Self::run_script(connection, &format!("DROP {kind} {}", quote_identifier(name))).await?;
+        }
+        Self::run_script(connection, UPGRADE_FORMAT_1).await?;
+        for (_, _, definition) in &objects {
+            Self::run_script(connection, definition).await?;
+        }
+        Ok(())
+    }
+
+    async fn create_expiry_index(connection: &mut SqliteConnection) -> sqlx::Result<()> {
+        // A renamed table keeps the names of its indexes, so the usual name may be taken.
+        let taken = Self::run_script(connection, "SELECT lower(name) FROM sqlite_schema").await?.concat();
+        let mut name = EXPIRY_INDEX_NAME.to_owned();
+        let mut suffix = 1;
+        while taken.contains(&name) {
+            suffix += 1;
+            name = format!("{EXPIRY_INDEX_NAME}_{suffix}");
+        }
+        Self::run_script(connection, &CREATE_EXPIRY_INDEX.replace(EXPIRY_INDEX_NAME, &name)).await.map(drop)
+    }
+
+    fn is_contention(error: &dyn DatabaseError) -> bool {
+        // SQLITE_BUSY and SQLITE_LOCKED, in the low byte of the extended code.
+        let code = error.code().and_then(|code| code.parse::<u32>().ok());
+        code.is_some_and(|code| matches!(code & 0xFF, 5 | 6))
+    }
+}

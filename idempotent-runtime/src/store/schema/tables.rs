@@ -1,0 +1,171 @@
+//! Recognises the library's tables by their columns and keys.
+//!
+//! No version is recorded in the database. The application's own migrations may have created the tables, and a service
+//! without DDL rights could not add a version table to them.
+
+use super::interface::Schema;
+use crate::error::Error;
+
+/// The columns of one table. Each `0001_create_tables.sql` checks the same lists.
+struct Layout {
+    name: &'static str,
+    unique_key: [&'static str; 3],
+    format_1: &'static [&'static str],
+    /// Format 1 was created in several steps, and only MySQL has `batch`.
+    optional_in_format_1: &'static [&'static str],
+    added_in_format_2: &'static [&'static str],
+}
+
+const CLAIMS: Layout = Layout {
+    name: "processed_messages",
+    unique_key: ["consumer", "sender", "key"],
+    format_1: &["consumer", "sender", "key", "expires_at"],
+    optional_in_format_1: &["fingerprint", "value", "batch"],
+    added_in_format_2: &["fingerprint", "value", "processed_at", "token"],
+};
+
+const POSITIONS: Layout = Layout {
+    name: "processed_messages_positions",
+    unique_key: ["consumer", "sender", "entity"],
+    format_1: &["consumer", "sender", "entity", "number", "updated_at"],
+    optional_in_format_1: &[],
+    added_in_format_2: &["token"],
+};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    Missing,
+    Format1,
+    Current,
+    /// The name is taken by a table that must not be touched.
+    Foreign {
+        reason: String,
+    },
+}
+
+/// A table that PostgreSQL found further along the search path than the current schema.
+pub(crate) struct SchemaMismatch {
+    pub(crate) table_schema: String,
+    pub(crate) current_schema: String,
+}
+
+pub(crate) struct Table {
+    name: &'static str,
+    pub(crate) state: State,
+    pub(crate) has_expiry_index: bool,
+    schema_mismatch: Option<SchemaMismatch>,
+}
+
+/// The tables that a connection's deliveries would use.
+pub(crate) struct Tables {
+    pub(crate) claims: Table,
+    positions: Table,
+}
+
+impl Tables {
+    pub(crate) async fn inspect<DB: Schema>(connection: &mut DB::Connection) -> sqlx::Result<Self> {
+        let rows = DB::run_script(connection, DB::DESCRIBE_TABLES).await?;
+        let tables = Self { claims: Table::new(&CLAIMS, &rows), positions: Table::new(&POSITIONS, &rows) };
+
+        // A lone foreign table in another schema is not in the way: ours will be created ahead of it.
+        if tables.any(&State::Missing) && tables.schema_mismatch().is_some() && tables.check_ownership().is_err() {
+            return Ok(Self { claims: Table::new(&CLAIMS, &[]), positions: Table::new(&POSITIONS, &[]) });
+        }
+        Ok(tables)
+    }
+
+    pub(crate) fn any(&self, state: &State) -> bool {
+        self.claims.state == *state || self.positions.state == *state
+    }
+
+    pub(crate) fn are_current(&self) -> bool {
+        self.claims.state == State::Current && self.positions.state == State::Current
+    }
+
+    pub(crate) fn schema_mismatch(&self) -> Option<&SchemaMismatch> {
+        self.claims.schema_mismatch.as_ref().or(self.positions.schema_mismatch.as_ref())
+    }
+
+    /// Fails if either table is foreign.
+    pub(crate) fn check_ownership(&self) -> sqlx::Result<()> {
+        for table in [&self.claims, &self.positions] {
+            if matches!(table.state, State::Foreign { .. }) {
+                table.require_current()?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Table {
+    /// Reads the rows of [`Schema::DESCRIBE_TABLES`].
+    fn new(layout: &Layout, rows: &[Vec<String>]) -> Self {
+        let values = |property: &str| -> Vec<&str> {
+            let matching = rows.iter().filter(|row| row[0] == layout.name && row[1] == property);
+            matching.map(|row| row[2].as_str()).collect()
+        };
+        let is_view = !values("view").is_empty();
+
+        let mut state = layout.classify(&values("column"));
+        let is_current_view = is_view && state == State::Current;
+        let has_unique_key = is_current_view || values("unique_key").iter().any(|key| layout.is_unique_key(key));
+        if matches!(state, State::Format1 | State::Current) && !has_unique_key {
+            state = State::Foreign { reason: format!("it has no primary key on ({})", layout.unique_key.join(", ")) };
+        }
+
+        let schema_mismatch = match (values("other_schema").pop(), values("current_schema").pop()) {
+            (Some(table), Some(current)) => {
+                Some(SchemaMismatch { table_schema: table.to_owned(), current_schema: current.to_owned() })
+            }
+            _ => None,
+        };
+        let has_expiry_index = is_view || !values("expiry_index").is_empty();
+        Self { name: layout.name, state, has_expiry_index, schema_mismatch }
+    }
+
+    /// Fails with an error that says what to do, unless the table is ready for use.
+    pub(crate) fn require_current(&self) -> sqlx::Result<()> {
+        let problem = match &self.state {
+            State::Current => return Ok(()),
+            State::Missing => "does not exist: call `idempotent_runtime::migrate` at startup".to_owned(),
+            State::Format1 => "has an older format: call `idempotent_runtime::migrate` to upgrade it".to_owned(),
+            State::Foreign { reason } => format!(
+                "does not belong to idempotent-runtime ({reason}), and was left untouched: rename it, or give this \
+                 service its own database or PostgreSQL schema (see `migrate_in`). If it does hold this library's \
+                 rows, restore its original definition instead"
+            ),
+        };
+        Err(not_migrated(format!("the table `{}` {problem}", self.name)))
+    }
+}
+
+impl Layout {
+    /// Format 2 may have more columns, from a later release or from the application. Format 1 may not, because its few
+    /// columns are too weak a proof of ownership to alter a table that has others.
+    fn classify(&self, columns: &[&str]) -> State {
+        if columns.is_empty() {
+            return State::Missing;
+        }
+        if let Some(missing) = self.format_1.iter().find(|column| !columns.contains(column)) {
+            return State::Foreign { reason: format!("it has no column {missing:?}") };
+        }
+        if self.added_in_format_2.iter().all(|column| columns.contains(column)) {
+            return State::Current;
+        }
+        let is_known = |column: &&str| self.format_1.contains(column) || self.optional_in_format_1.contains(column);
+        if columns.iter().all(is_known) {
+            return State::Format1;
+        }
+        State::Foreign { reason: format!("no release has the columns {columns:?}") }
+    }
+
+    fn is_unique_key(&self, columns: &str) -> bool {
+        let columns = columns.split(',').collect::<Vec<_>>();
+        columns.len() == self.unique_key.len() && self.unique_key.iter().all(|column| columns.contains(column))
+    }
+}
+
+/// Builds an [`Error::NotMigrated`] whose message names the problem and its remedy.
+pub(crate) fn not_migrated(message: String) -> sqlx::Error {
+    Error::NotMigrated { source: sqlx::Error::Configuration(message.into()) }.into()
+}

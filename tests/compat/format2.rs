@@ -1,7 +1,7 @@
 //! The programs and the data of `ed31c91`.
 
 use idempotent_runtime::{Claim, Outcome, deliver, migrate};
-use sqlx::{Pool, Sqlite};
+use sqlx::Sqlite;
 
 use crate::frozen::{self, messages::deliver_all};
 use crate::harness::{Engine, TestDb, assert_fixture_is_effective};
@@ -26,7 +26,7 @@ async fn released_options_work<DB: Engine>() {
 async fn stored_rows_stay_effective<DB: Engine>() {
     let db = TestDb::<DB>::load("format2").await;
     let before = (db.run(DB::DESCRIBE).await, db.contents().await);
-    let pool = Pool::<DB>::connect(db.database.url()).await.unwrap();
+    let pool = db.instance().await;
     migrate(&pool).await.unwrap();
     assert_eq!((db.run(DB::DESCRIBE).await, db.contents().await), before);
     assert_fixture_is_effective(&pool).await;

@@ -1,18 +1,26 @@
 //! Databases that are loaded from the fixtures.
 
+use std::path::PathBuf;
+
 use idempotent_runtime::{Database, Error, Outcome, position, purge};
+use sqlx::migrate::{Migrate, Migrator};
+use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, MySql, Pool, Postgres, Row as _, Sqlite};
 
 use crate::frozen::messages::{PAYMENTS, Payment, Receipt, SNOWFLAKE, consume, deliver_all, import, pay, plain};
 
 /// What the tests need to know about a database.
-pub(crate) trait Engine: Database {
+pub(crate) trait Engine: Database<Connection: Migrate> {
     /// The name of its fixtures and of its folder of migrations.
     const FILE_NAME: &str;
     /// The fingerprint of a claim in lower-case hexadecimal, or the empty string.
     const HEX_FINGERPRINT: &str;
     /// Describes the columns and indexes of the library's tables.
     const DESCRIBE: &str;
+    /// Lists the indexes on `processed_messages (expires_at)`.
+    const EXPIRY_INDEXES: &str;
+    /// Drops that index, under the name of either release.
+    const DROP_EXPIRY_INDEX: &str;
 
     async fn create() -> servers::Database;
 
@@ -44,6 +52,10 @@ impl Engine for Postgres {
         SELECT table_name, column_name, data_type, is_nullable, column_default, collation_name
         FROM information_schema.columns WHERE table_name LIKE 'processed_messages%' ORDER BY 1, ordinal_position;
         SELECT indexdef FROM pg_indexes WHERE tablename LIKE 'processed_messages%' ORDER BY 1";
+    const EXPIRY_INDEXES: &str =
+        "SELECT 1 FROM pg_indexes WHERE tablename = 'processed_messages' AND indexdef LIKE '%(expires_at)'";
+    const DROP_EXPIRY_INDEX: &str =
+        "DROP INDEX IF EXISTS processed_messages_expires_at, processed_messages_expires_at_idx";
     engine_functions!(postgres);
 }
 
@@ -57,6 +69,8 @@ impl Engine for MySql {
         SELECT table_name, index_name, column_name
         FROM information_schema.statistics WHERE table_schema = database() AND table_name LIKE 'processed_messages%'
         ORDER BY 1, 2, seq_in_index";
+    const EXPIRY_INDEXES: &str = "SHOW INDEX FROM processed_messages WHERE column_name = 'expires_at'";
+    const DROP_EXPIRY_INDEX: &str = "DROP INDEX expires_at ON processed_messages";
     engine_functions!(mariadb);
 }
 
@@ -68,6 +82,9 @@ impl Engine for Sqlite {
         WHERE t.name LIKE 'processed_messages%' ORDER BY 1, cid;
         SELECT i.name, c.name FROM pragma_index_list('processed_messages') AS i, pragma_index_info(i.name) AS c
         ORDER BY 1, seqno";
+    const EXPIRY_INDEXES: &str =
+        "SELECT 1 FROM sqlite_schema WHERE tbl_name = 'processed_messages' AND sql LIKE '%(expires_at)'";
+    const DROP_EXPIRY_INDEX: &str = "DROP INDEX processed_messages_expires_at";
     engine_functions!(sqlite);
 }
 
@@ -89,6 +106,15 @@ impl<DB: Engine> TestDb<DB> {
         let path = format!("{}/compat/fixtures/{fixture}/{}.sql", env!("CARGO_MANIFEST_DIR"), DB::FILE_NAME);
         db.run(&std::fs::read_to_string(&path).expect(&path)).await;
         db
+    }
+
+    /// Connects as another instance of a service would, with a single connection.
+    pub(crate) async fn instance(&self) -> Pool<DB> {
+        PoolOptions::new().max_connections(1).connect(self.database.url()).await.unwrap()
+    }
+
+    pub(crate) async fn expiry_indexes(&self) -> usize {
+        self.run(DB::EXPIRY_INDEXES).await.len()
     }
 
     pub(crate) async fn run(&self, sql: &str) -> Vec<String> {
@@ -131,4 +157,16 @@ pub(crate) async fn assert_fixture_is_effective<DB: Engine>(pool: &Pool<DB>) {
     assert_eq!(purge(pool).await.unwrap(), 1);
     assert_eq!(plain(pool, "evt_1").await.unwrap(), Outcome::Duplicate);
     assert_eq!(pay(pool, &payment).await.unwrap().as_str(), "replayed");
+}
+
+/// Reads the crate's SQL files with sqlx's migrator.
+pub(crate) async fn migrator<DB: Engine>() -> Migrator {
+    let folder = PathBuf::from_iter([env!("CARGO_MANIFEST_DIR"), "../idempotent-runtime/migrations", DB::FILE_NAME]);
+    Migrator::new(folder).await.unwrap()
+}
+
+#[track_caller]
+pub(crate) fn assert_not_migrated(error: &sqlx::Error, text: &str) {
+    assert!(matches!(Error::find(error), Some(Error::NotMigrated { .. })), "{error}");
+    assert!(error.to_string().contains(text), "{error}");
 }

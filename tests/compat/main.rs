@@ -1,4 +1,4 @@
-//! Compatibility with the programs and the data of earlier releases. See `README.md` in this folder.
+//! Compatibility with the programs and the data of earlier releases, and migrations. See `README.md` in this folder.
 
 /// Declares one test per database for each function, which is generic over [`harness::Engine`].
 macro_rules! test_on_all_databases {
@@ -17,7 +17,14 @@ macro_rules! test_on_all_databases {
     };
 }
 
+mod foreign_tables;
+mod format1;
 mod format2;
 #[rustfmt::skip]
 mod frozen;
 mod harness;
+mod interruptions;
+mod log;
+mod privileges;
+mod schemas;
+mod sql_files;

@@ -153,7 +153,8 @@ fn is_rejected_by_postgres(error: &dyn DatabaseError) -> bool {
 /// Uses error numbers, because MySQL's SQLSTATEs are too coarse: an ambiguous column is an "integrity violation".
 #[cfg(feature = "mysql")]
 fn is_rejected_by_mysql(error: &sqlx::mysql::MySqlDatabaseError) -> bool {
-    // ER_TRUNCATED_WRONG_VALUE (1292) is left out: comparing a text column with a number raises it for unrelated rows.
+    // ER_TRUNCATED_WRONG_VALUE (1292) is left out: MySQL also raises it for unrelated rows when a statement compares
+    // a text column with a number.
     const INVALID_VALUE: [u16; 5] = [
         1265, // WARN_DATA_TRUNCATED
         1366, // ER_TRUNCATED_WRONG_VALUE_FOR_FIELD

@@ -53,13 +53,13 @@ pub(crate) const ERRORS: &[(&str, Disposition)] = &[
     ("INSERT INTO partitioned VALUES (1)", Retry),
     ("INSERT INTO exhausted (name) VALUES ('next')", Retry),
     ("UPDATE exhausted SET id = id + 1", Retry),
-    ("UPDATE exhausted SET id = 1 WHERE name = 5", Retry),
     // The number decides, not the text.
     ("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 3819, MESSAGE_TEXT = 'Deadlock found'", DeadLetter),
     ("SIGNAL SQLSTATE '08S01' SET MYSQL_ERRNO = 1153, MESSAGE_TEXT = 'Data too long'", Retry),
     ("SIGNAL SQLSTATE '40001' SET MYSQL_ERRNO = 1213, MESSAGE_TEXT = 'Data too long'", Retry),
     ("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = 'Data too long'", Retry),
     ("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1290, MESSAGE_TEXT = 'Data too long'", Retry),
+    ("SIGNAL SQLSTATE '22007' SET MYSQL_ERRNO = 1292, MESSAGE_TEXT = 'Data too long'", Retry),
     ("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 4025, MESSAGE_TEXT = 'Data too long'", Retry),
 ];
 /// Creates the tables that `ERRORS` needs.

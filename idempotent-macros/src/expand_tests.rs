@@ -14,7 +14,7 @@ use crate::attribute::idempotent;
 #[test]
 fn expansions_match_their_snapshots() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/expand");
-    for name in ["function", "method", "alias", "options", "each"] {
+    for name in ["function", "method", "alias", "options", "each", "join", "batch"] {
         let source = fs::read_to_string(folder.join(format!("{name}.rs"))).expect(name);
         let expanded = expand(&source);
         let snapshot = folder.join(format!("{name}.expanded.rs"));
@@ -52,6 +52,8 @@ fn shorten_docs(code: TokenStream) -> TokenStream {
 fn invalid_input_keeps_the_function_and_never_panics() {
     let arguments = [
         "",
+        r#"key = "{event[0]}", batch(name = "all", over = "event")"#,
+        r#"key = "{event[\"}", batch(name = "", over = "events"), join, wait = "", isolation = 1"#,
         r#"key = "{event.id}", each = "event in events", sequence(entity = "{event.a.0}", number = "event.n"), replay"#,
         r#"key = "{x.id}", crate = facade::rt::<u8>, sender = 'x', retention = "é", consumer = "" each = " in ""#,
         r#"key("x"), retention, = , crate = "a b", , sequence(entity), sequence = 3, each = "tx in tx", 7"#,
@@ -71,5 +73,29 @@ fn invalid_input_keeps_the_function_and_never_panics() {
             let expanded = idempotent(arguments, item.clone(), "shop").to_string();
             assert!(!item.to_string().contains("fn f") || expanded.contains("fn f"), "{expanded}");
         }
+    }
+}
+
+#[test]
+fn every_option_is_documented() {
+    let cases = [
+        (r#"consumer = "billing""#, "**Consumer** `billing`"),
+        (r#"sender = "{event.source}""#, "**Sender** `{event.source}`"),
+        (r#"retention = "30d""#, "**Retention** 30 days"),
+        (r#"occurred_at = "event.created""#, "**Occurred at** `event.created`"),
+        (r#"sequence(entity = "{event.order}", number = "event.version")"#, "is greater than the last"),
+        (r#"sequence(entity = "{event.order}", number = "event.version", ties = "run")"#, "greater than or equal to"),
+        (r#"fingerprint = "{event.cents}""#, "**Fingerprint** `{event.cents}`"),
+        ("replay", "**Replay**"),
+        (r#"isolation = "repeatable read""#, "**Isolation** repeatable read"),
+        (r#"wait = "250ms""#, "**Wait** 250 milliseconds"),
+        ("join", "**Join**"),
+        (r#"batch(name = "grant_all", over = "event")"#, "**Batch** `grant_all`"),
+    ];
+    let item = "async fn grant(tx: &mut PgConnection, event: &Event) -> sqlx::Result<()> {}";
+    for (option, expected) in cases {
+        let arguments = format!(r#"key = "{{event.id}}", {option}"#);
+        let expanded = idempotent(arguments.parse().unwrap(), item.parse().unwrap(), "shop").to_string();
+        assert!(expanded.contains(expected), "{option}: {expanded}");
     }
 }

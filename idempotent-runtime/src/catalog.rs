@@ -1,4 +1,4 @@
-//! The handlers of a program.
+//! The list of a program's handlers, collected at link time.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
@@ -10,54 +10,27 @@ use crate::claim::Claim;
 use crate::error::Error;
 use crate::key::KeyPart;
 
-/// A handler, as `#[idempotent]` registers it. Templates are as written, and empty where there is none.
-#[derive(Clone, Copy, Debug)]
+/// The options of an `#[idempotent]` handler. Templates are as written, and empty if the option is absent.
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Handler {
-    /// Its name.
+    /// The consumer name.
     pub consumer: &'static str,
-    /// Gives the path of a type inside the function.
-    pub function: fn() -> &'static str,
-    /// Where the function begins.
-    pub line: u32,
-    /// The template of its key.
+    /// The key template.
     pub key: &'static str,
-    /// The template of its sender.
+    /// The sender template.
     pub sender: &'static str,
-    /// In seconds.
+    /// The retention in seconds.
     pub retention: u64,
-    /// The template of its `sequence`.
+    /// The entity template of `sequence`.
     pub entity: &'static str,
-    /// The template of its fingerprint.
+    /// The fingerprint template.
     pub fingerprint: &'static str,
-    /// The other options in force, as written.
+    /// The remaining options, as the catalog displays them.
     pub options: &'static str,
-    /// A hash of the function: `macro_rules!` may make several at one place.
-    pub code: u64,
-}
-
-/// Each handler of the program adds itself.
-#[linkme::distributed_slice]
-pub static HANDLERS: [Handler];
-
-/// Adds a handler to the program.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __handler {
-    ($($fields:tt)*) => {{
-        struct Marker;
-        #[$crate::__private::linkme::distributed_slice($crate::__private::HANDLERS)]
-        #[linkme(crate = $crate::__private::linkme)]
-        static HANDLER: $crate::__private::Handler = $crate::__private::Handler {
-            function: ::core::any::type_name::<Marker>,
-            line: ::core::line!(),
-            $($fields)*
-        };
-        &HANDLER
-    }};
 }
 
 impl Handler {
-    /// The claim on a message, from the parts of its templates.
+    /// Builds a message's claim from the field values of each template.
     #[must_use]
     pub fn claim(
         &self,
@@ -84,46 +57,87 @@ impl Handler {
     }
 }
 
-/// The handlers of this program, by consumer and place. A function may be compiled into a program twice: it is one
-/// handler.
-fn handlers() -> BTreeMap<(&'static str, String, u64), &'static Handler> {
-    let place = |handler: &Handler| {
-        let function = (handler.function)().trim_end_matches("::Marker").trim_end_matches("::{{closure}}");
-        format!("{function}, line {}", handler.line)
-    };
-    HANDLERS.iter().map(|handler| ((handler.consumer, place(handler), handler.code), handler)).collect()
+/// A handler and where it is defined.
+#[derive(Debug)]
+pub struct Registration {
+    /// The handler's options.
+    pub handler: Handler,
+    /// Returns the path of a type declared inside the function, which reveals the function's own path.
+    pub marker_path: fn() -> &'static str,
+    /// The line of the attribute.
+    pub line: u32,
+    /// Distinguishes handlers that one `macro_rules!` call generates with the same path and line.
+    pub source_hash: u64,
 }
 
-/// The error of a consumer name that several handlers have.
+impl Registration {
+    fn location(&self) -> String {
+        let function = (self.marker_path)().trim_end_matches("::Marker").trim_end_matches("::{{closure}}");
+        format!("{function}, line {}", self.line)
+    }
+}
+
+/// Every handler linked into the program. linkme requires the name to be unique across all crates.
+#[linkme::distributed_slice]
+pub static IDEMPOTENT_RUNTIME_HANDLERS: [Registration];
+
+/// Adds a `Handler` to the catalog, and evaluates to a reference to it.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __register {
+    ($handler:expr, $source_hash:literal) => {{
+        struct Marker;
+        #[$crate::__private::linkme::distributed_slice($crate::__private::IDEMPOTENT_RUNTIME_HANDLERS)]
+        #[linkme(crate = $crate::__private::linkme)]
+        static REGISTRATION: $crate::__private::Registration = $crate::__private::Registration {
+            handler: $handler,
+            marker_path: ::core::any::type_name::<Marker>,
+            line: ::core::line!(),
+            source_hash: $source_hash,
+        };
+        &REGISTRATION.handler
+    }};
+}
+
+/// Returns the registrations, sorted by consumer. A function that is linked into the program twice counts once.
+fn registrations() -> Vec<&'static Registration> {
+    let mut unique = BTreeMap::new();
+    for registration in IDEMPOTENT_RUNTIME_HANDLERS {
+        unique.insert((registration.handler.consumer, registration.location(), registration.source_hash), registration);
+    }
+    unique.into_values().collect()
+}
+
+/// Returns an error if more than one handler uses this consumer name.
 pub(crate) fn collision(consumer: &'static str) -> Option<Error> {
-    static SHARED: LazyLock<HashMap<&str, String>> = LazyLock::new(|| {
-        let mut functions = HashMap::<_, Vec<_>>::new();
-        for (consumer, place, _) in handlers().into_keys() {
-            functions.entry(consumer).or_default().push(place);
+    static COLLISIONS: LazyLock<HashMap<&str, Vec<String>>> = LazyLock::new(|| {
+        let mut by_consumer = HashMap::<_, Vec<_>>::new();
+        for registration in registrations() {
+            by_consumer.entry(registration.handler.consumer).or_default().push(registration.location());
         }
-        let shared = functions.into_iter().filter(|(_, functions)| functions.len() > 1);
-        shared.map(|(consumer, functions)| (consumer, functions.join("; "))).collect()
+        by_consumer.retain(|_, locations| locations.len() > 1);
+        by_consumer
     });
-    Some(Error::ConsumerCollision { consumer, handlers: SHARED.get(consumer)?.clone() })
+    let locations = COLLISIONS.get(consumer)?;
+    Some(Error::ConsumerCollision { consumer, handlers: locations.join("; ") })
 }
 
-/// Every `#[idempotent]` handler of the program: what identifies its messages, as a Markdown table.
+/// Lists every `#[idempotent]` handler in the program with its options, as a Markdown table.
 ///
-/// Print it to see what runs. Compare it in a snapshot test, so that nobody renames a handler or changes its key
-/// unseen: after that, old messages are processed again.
+/// Renaming a handler or changing its key makes old messages run again. A snapshot test of the catalog catches such a
+/// change. In an integration test, add `use my_service as _;` so that the service's handlers are linked.
 ///
 /// ```
 /// # use idempotent_runtime::catalog;
-/// // In a file under `tests`, first write `use my_service as _;`. Otherwise the service is not linked, and has no handlers.
-/// // With the crate `insta`: insta::assert_snapshot!(catalog());
+/// // With the `insta` crate: insta::assert_snapshot!(catalog());
 /// println!("{}", catalog());
 /// ```
 #[must_use]
 pub fn catalog() -> Catalog {
-    Catalog(handlers().into_values().collect())
+    Catalog(registrations().into_iter().map(|registration| &registration.handler).collect())
 }
 
-/// The handlers of a program, by consumer. See [`catalog`].
+/// The handlers of a program, sorted by consumer. See [`catalog`].
 #[derive(Clone, Debug)]
 pub struct Catalog(Vec<&'static Handler>);
 
@@ -132,12 +146,20 @@ impl fmt::Display for Catalog {
         writeln!(f, "| consumer | sender | key | sequence | fingerprint | retention | other options |")?;
         writeln!(f, "|---|---|---|---|---|---|---|")?;
         for Handler { consumer, sender, key, entity, fingerprint, retention, options, .. } in &self.0 {
-            let units = [("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1)];
-            let unit = units.iter().find(|(_, seconds)| retention % seconds == 0);
-            let retention = unit.map_or_else(String::new, |(unit, seconds)| format!("{}{unit}", retention / seconds));
+            let retention = format_duration(*retention);
             let cells = [consumer, sender, key, entity, fingerprint, &*retention, options];
             writeln!(f, "| {} |", cells.map(|cell| cell.replace('|', "\\|")).join(" | "))?;
         }
         Ok(())
     }
+}
+
+/// Formats a duration in the largest unit that divides it.
+fn format_duration(seconds: u64) -> String {
+    for (unit, length) in [("d", 86_400), ("h", 3_600), ("m", 60)] {
+        if seconds.is_multiple_of(length) {
+            return format!("{}{unit}", seconds / length);
+        }
+    }
+    format!("{seconds}s")
 }

@@ -1,8 +1,9 @@
 //! Items that the expansion of `#[idempotent]` refers to. Not public API.
 
 pub use std::borrow::Cow;
+pub use std::vec::Vec;
 
-pub use crate::__handler as handler;
+pub use crate::__register as register;
 pub use linkme;
 #[cfg(feature = "mysql")]
 pub use sqlx::MySqlPool;
@@ -15,15 +16,15 @@ pub use sqlx::{Pool, Result};
 
 pub use crate::api::deliver::{delivered, new_ones};
 pub use crate::api::process::process;
-pub use crate::catalog::{HANDLERS, Handler};
+pub use crate::catalog::{Handler, IDEMPOTENT_RUNTIME_HANDLERS, Registration};
 use crate::claim::Claim;
 use crate::database::Database;
 pub use crate::telemetry::delivered_each;
 pub use crate::timestamp::Number;
 
-/// Looks through an alias of `Result`.
+/// Resolves the `Ok` and `Err` types of a `Result` alias.
 #[diagnostic::on_unimplemented(
-    message = "a handler returns a `Result`, not `{Self}`",
+    message = "the handler must return a `Result`, not `{Self}`",
     label = "expected `Result<T, E>` or an alias of it"
 )]
 pub trait HandlerResult {
@@ -36,31 +37,54 @@ impl<T, E> HandlerResult for Result<T, E> {
     type Err = E;
 }
 
-/// What a handler may take: a transaction, or the connection in it.
+/// The result of a batch function whose handler returns `R`.
+pub type PerMessage<R> = Result<Vec<R>, <R as HandlerResult>::Err>;
+
+/// Resolves the pool type for an alias of a transaction or connection.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is no transaction of sqlx",
+    message = "`{Self}` is not a sqlx transaction or connection",
     label = "expected a type like `PgTransaction<'_>`, or an alias of one"
 )]
 pub trait Tx {
     type Pool;
 }
 
+#[diagnostic::do_not_recommend]
 impl<DB: Database> Tx for Transaction<'_, DB> {
     type Pool = Pool<DB>;
 }
 
-macro_rules! connections {
-    ($($feature:literal $database:ident $connection:ident)*) => {$(
-        #[cfg(feature = $feature)]
-        impl Tx for sqlx::$connection {
-            type Pool = Pool<sqlx::$database>;
-        }
-    )*};
+#[cfg(feature = "postgres")]
+#[diagnostic::do_not_recommend]
+impl Tx for sqlx::PgConnection {
+    type Pool = PgPool;
 }
-connections!("postgres" Postgres PgConnection "mysql" MySql MySqlConnection "sqlite" Sqlite SqliteConnection);
 
-/// The claims on the messages of a batch.
+#[cfg(feature = "mysql")]
+#[diagnostic::do_not_recommend]
+impl Tx for sqlx::MySqlConnection {
+    type Pool = MySqlPool;
+}
+
+#[cfg(feature = "sqlite")]
+#[diagnostic::do_not_recommend]
+impl Tx for sqlx::SqliteConnection {
+    type Pool = SqlitePool;
+}
+
+/// Builds the claims for `each`. One invalid item fails the whole call, so each claim records its index for the error.
 pub fn claims<M>(messages: &[M], claim: impl Fn(&M) -> Claim) -> Vec<Claim> {
     let numbered = messages.iter().enumerate();
     numbered.map(|(index, message)| Claim { index: Some(index), ..claim(message) }).collect()
+}
+
+/// Builds the claims for `batch`.
+pub fn batch_claims<M>(messages: &[M], claim: impl Fn(&M) -> Claim) -> Vec<Claim> {
+    messages.iter().map(claim).collect()
+}
+
+/// Converts claims into the argument of `deliver_batch`. An invalid claim carries its own error.
+#[must_use]
+pub fn all_ok(claims: Vec<Claim>) -> Vec<Result<Claim>> {
+    claims.into_iter().map(Ok).collect()
 }

@@ -8,10 +8,10 @@ async fn capture(
     >,
     <Captured as ::idempotent_runtime::__private::HandlerResult>::Err,
 > {
-    let claim = &::idempotent_runtime::__private::handler!(
-        consumer : "shop.capture", key : "{payment.id}", sender : "{payment.provider}",
-        retention : 604800, entity : "", fingerprint : "", options : "", code :
-        300714677543533689
+    let claim = &::idempotent_runtime::__private::register!(
+        ::idempotent_runtime::__private::Handler { consumer : "shop.capture", key :
+        "{payment.id}", sender : "{payment.provider}", retention : 604800, entity : "",
+        fingerprint : "", options : "", }, 300714677543533689u64
     )
         .claim(&[&payment.id], &[&payment.provider], &[], &[]);
     let claim: &Claim = { claim };

@@ -6,10 +6,10 @@ async fn import<DB: Database>(
     let claim = &::idempotent_runtime::__private::claims(
         &events,
         |event| {
-            ::idempotent_runtime::__private::handler!(
-                consumer : "shop.import", key : "{event.id}", sender : "", retention :
-                604800, entity : "", fingerprint : "", options :
-                "each = \"event in events\"", code : 2174927725445646827
+            ::idempotent_runtime::__private::register!(
+                ::idempotent_runtime::__private::Handler { consumer : "shop.import", key
+                : "{event.id}", sender : "", retention : 604800, entity : "", fingerprint
+                : "", options : "each = \"event in events\"", }, 2174927725445646827u64
             )
                 .claim(&[&event.id], &[], &[], &[])
         },

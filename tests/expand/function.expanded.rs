@@ -4,9 +4,10 @@ pub async fn grant_credit(
     pool: &::idempotent_runtime::__private::PgPool,
     event: &CreditGranted,
 ) -> sqlx::Result<::idempotent_runtime::Outcome<i64>> {
-    let claim = &::idempotent_runtime::__private::handler!(
-        consumer : "shop.grant_credit", key : "{event.id}", sender : "", retention :
-        604800, entity : "", fingerprint : "", options : "", code : 3078223078175627344
+    let claim = &::idempotent_runtime::__private::register!(
+        ::idempotent_runtime::__private::Handler { consumer : "shop.grant_credit", key :
+        "{event.id}", sender : "", retention : 604800, entity : "", fingerprint : "",
+        options : "", }, 3078223078175627344u64
     )
         .claim(&[&event.id], &[], &[], &[]);
     return ::idempotent_runtime::deliver(

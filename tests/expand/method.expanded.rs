@@ -4,10 +4,10 @@ async fn ship(
     pool: &::idempotent_runtime::__private::MySqlPool,
     order: Order,
 ) -> Result<::idempotent_runtime::Outcome<()>, ShippingError> {
-    let claim = &::idempotent_runtime::__private::handler!(
-        consumer : "shop.ship", key : "{self.region}:{order.id}", sender : "", retention
-        : 2592000, entity : "", fingerprint : "", options : "", code :
-        8898434360688487989
+    let claim = &::idempotent_runtime::__private::register!(
+        ::idempotent_runtime::__private::Handler { consumer : "shop.ship", key :
+        "{self.region}:{order.id}", sender : "", retention : 2592000, entity : "",
+        fingerprint : "", options : "", }, 8898434360688487989u64
     )
         .claim(&[&self.region, &order.id], &[], &[], &[]);
     return ::idempotent_runtime::deliver(

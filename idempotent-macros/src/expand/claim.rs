@@ -5,11 +5,19 @@ use quote::quote_spanned;
 
 use super::field;
 use crate::parse::{Field, Template};
-use crate::validate::Options;
+use crate::validate::{Isolation, Options, Ties};
 
-pub(super) fn expression(options: &Options, source_hash: u64) -> TokenStream {
+/// Whether the expression also adds the handler to the catalog. A handler's batch function must not add it again.
+#[derive(Clone, Copy)]
+pub(super) enum Registration {
+    Register { source_hash: u64 },
+    Skip,
+}
+
+pub(super) fn expression(options: &Options, registration: Registration) -> TokenStream {
     let span = Span::mixed_site();
-    let handler = handler(options, source_hash);
+    let runtime = &options.runtime;
+    let handler = handler(options, registration);
     let key = fields(options.key.as_ref()).map(field::reference);
     let sender = fields(options.sender.as_ref()).map(field::reference);
     let entity = fields(entity(options)).map(field::reference);
@@ -24,21 +32,36 @@ pub(super) fn expression(options: &Options, source_hash: u64) -> TokenStream {
     if let Some(sequence) = &options.sequence {
         let number = field::reference(&sequence.number);
         claim.extend(quote_spanned!(span=> .number(#number)));
+        if sequence.ties == Ties::Run {
+            claim.extend(quote_spanned!(span=> .ties(#runtime::Ties::Run)));
+        }
+    }
+    if let Some(isolation) = options.isolation {
+        let level = match isolation {
+            Isolation::ReadCommitted => quote_spanned!(span=> ReadCommitted),
+            Isolation::RepeatableRead => quote_spanned!(span=> RepeatableRead),
+            Isolation::Serializable => quote_spanned!(span=> Serializable),
+        };
+        claim.extend(quote_spanned!(span=> .isolation(#runtime::Isolation::#level)));
+    }
+    if let Some(wait) = &options.wait {
+        let millis = wait.millis();
+        claim.extend(quote_spanned!(span=> .wait(::core::time::Duration::from_millis(#millis))));
     }
     claim
 }
 
 /// Generates the runtime's static description of the handler.
-fn handler(options: &Options, source_hash: u64) -> TokenStream {
+fn handler(options: &Options, registration: Registration) -> TokenStream {
     let Options { runtime, consumer, catalog_text, .. } = options;
     let key = source(options.key.as_ref());
     let sender = source(options.sender.as_ref());
     let entity = source(entity(options));
     let fingerprint = source(options.fingerprint.as_ref());
     let retention = Literal::u64_unsuffixed(options.retention.seconds());
-    let source_hash = Literal::u64_unsuffixed(source_hash);
-    quote_spanned! {Span::mixed_site()=>
-        #runtime::__private::handler!(
+    let span = Span::mixed_site();
+    let handler = quote_spanned! {span=>
+        #runtime::__private::Handler {
             consumer: #consumer,
             key: #key,
             sender: #sender,
@@ -46,8 +69,13 @@ fn handler(options: &Options, source_hash: u64) -> TokenStream {
             entity: #entity,
             fingerprint: #fingerprint,
             options: #catalog_text,
-            code: #source_hash
-        )
+        }
+    };
+    match registration {
+        Registration::Register { source_hash } => {
+            quote_spanned!(span=> #runtime::__private::register!(#handler, #source_hash))
+        }
+        Registration::Skip => handler,
     }
 }
 

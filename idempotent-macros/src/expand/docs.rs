@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::iter::once;
 
-use proc_macro2::Span;
-use syn::{Attribute, Meta, parse_quote_spanned};
+use proc_macro2::{Ident, Span};
+use syn::{Attribute, parse_quote_spanned};
 
+use super::attributes::is_doc_comment;
 use crate::parse::Template;
-use crate::validate::{Each, Options};
+use crate::validate::{Batch, Each, Isolation, Options, Ties};
 
 pub(super) fn handler_section(attributes: &[Attribute], options: &Options) -> Attribute {
     let span = Span::mixed_site();
@@ -21,14 +22,29 @@ pub(super) fn handler_section(attributes: &[Attribute], options: &Options) -> At
     }
 }
 
-pub(super) fn is_doc_comment(attribute: &Attribute) -> bool {
-    matches!(&attribute.meta, Meta::NameValue(doc) if doc.path.is_ident("doc"))
+/// Returns the whole documentation of the function that `batch` generates.
+pub(super) fn batch_function(handler: &Ident, options: &Options, batch: &Batch) -> Attribute {
+    let message = &batch.message;
+    let mut text = format!(
+        "Runs `{handler}` for many values of `{message}` in one transaction.\n\n\
+         # Idempotency\n\n\
+         Shares its consumer, claims and options with `{handler}`, and returns one result for each message, in input \
+         order. A message whose result is `Ok` is committed and can be acknowledged. The body may run more than once for \
+         a message, but only one run commits.\n\n\
+         # Errors\n\n\
+         The outer `Err` means that the database failed: redeliver all messages. A message that fails gets its own \
+         `Err`, and the others commit."
+    );
+    if options.sequence.is_some() {
+        text += " Later messages of the same entity do not run, and get a retryable error.";
+    }
+    parse_quote_spanned!(Span::mixed_site()=> #[doc = #text])
 }
 
 fn section(options: &Options) -> String {
     let mut paragraphs = vec!["\n# Idempotency".to_owned(), summary(options)];
     paragraphs.extend(options.key.as_ref().map(describe_key));
-    paragraphs.push(describe_claim(options).join("\n"));
+    paragraphs.push([describe_claim(options), describe_transaction(options)].concat().join("\n"));
     paragraphs.join("\n\n")
 }
 
@@ -44,7 +60,8 @@ fn summary(options: &Options) -> String {
                 .to_owned()
         }
     };
-    format!("{behaviour} On `Ok`, acknowledge the delivery.")
+    let next_step = if options.join { "commit the transaction and then acknowledge" } else { "acknowledge" };
+    format!("{behaviour} On `Ok`, {next_step} the delivery.")
 }
 
 /// Lists the options that decide whether a message runs.
@@ -68,8 +85,12 @@ fn describe_claim(options: &Options) -> Vec<String> {
         ));
     }
     if let Some(sequence) = &options.sequence {
+        let comparison = match sequence.ties {
+            Ties::Skip => "greater than",
+            Ties::Run => "greater than or equal to (`ties = \"run\"`)",
+        };
         items.push(format!(
-            "- **Sequence** {}: a message runs only if its {} is greater than the last one applied. Otherwise it is \
+            "- **Sequence** {}: a message runs only if its {} is {comparison} the last one applied. Otherwise it is \
              `Outcome::Stale`.",
             code(&sequence.entity.source),
             code(&sequence.number.source)
@@ -83,6 +104,34 @@ fn describe_claim(options: &Options) -> Vec<String> {
     }
     if options.replay {
         items.push("- **Replay**: a duplicate gets the stored return value as `Outcome::Replayed`.".to_owned());
+    }
+    items
+}
+
+/// Lists the options that decide which transaction a message runs in.
+fn describe_transaction(options: &Options) -> Vec<String> {
+    let mut items = Vec::new();
+    if let Some(isolation) = options.isolation {
+        let level = match isolation {
+            Isolation::ReadCommitted => "read committed",
+            Isolation::RepeatableRead => "repeatable read",
+            Isolation::Serializable => "serializable",
+        };
+        items.push(format!("- **Isolation** {level}: the isolation level of the transaction. SQLite ignores it."));
+    }
+    if let Some(wait) = &options.wait {
+        items.push(format!(
+            "- **Wait** {wait}: how long to wait for a concurrent delivery of the same message before failing with \
+             `Error::InProgress`."
+        ));
+    }
+    if options.join {
+        let item = "- **Join**: runs in the caller's transaction, and never commits or rolls it back. A caller that \
+                    cancels this function must not commit.";
+        items.push(item.to_owned());
+    }
+    if let Some(Batch { name, message, .. }) = &options.batch {
+        items.push(format!("- **Batch** `{name}`: processes many values of `{message}` in one transaction."));
     }
     items
 }

@@ -1,4 +1,4 @@
-use idempotent_runtime::__private::{Handler, handler};
+use idempotent_runtime::__private::Handler;
 use idempotent_runtime::KeyPart;
 use proc_macro2::Span;
 use syn::{Ident, LitStr};
@@ -14,7 +14,6 @@ fn parse(key: &str) -> Template {
 
 #[test]
 fn the_example_is_what_is_stored() {
-    let handler = handler!(consumer: "docs", key: "", sender: "", retention: 1, entity: "", fingerprint: "", options: "", code: 0);
     let keys = [
         "{event.id}",
         "order{event.id}",
@@ -25,7 +24,7 @@ fn the_example_is_what_is_stored() {
     for key in keys {
         for Example { values, stored } in examples(&parse(key)) {
             let parts = values.iter().map(|value| value as &dyn KeyPart).collect::<Vec<_>>();
-            let claim = Handler { key, ..*handler }.claim(&parts, &[], &[], &[]);
+            let claim = Handler { key, ..Handler::default() }.claim(&parts, &[], &[], &[]);
             // `Debug` shows the key in its stored form.
             assert!(format!("{claim:?}").contains(&format!("{stored:?}")), "{key}: {stored} is not in {claim:?}");
         }

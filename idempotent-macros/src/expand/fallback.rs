@@ -4,7 +4,7 @@ use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens as _, quote_spanned};
 use syn::{ReturnType, parse_quote};
 
-use super::{closure, signature};
+use super::{batch, closure, signature};
 use crate::syntax::{block, erase_impl_trait};
 use crate::validate::{Handler, Options};
 
@@ -43,5 +43,11 @@ pub(crate) fn fallback(handler: &Handler, options: &Options) -> TokenStream {
     };
     function.signature = signature::rewrite(handler, options);
     function.body = block(statements, body.span());
-    function.into_token_stream()
+
+    let batch_function = options.batch.as_ref().map(|batch| {
+        let visibility = &function.visibility;
+        let signature = batch::signature(handler, options, batch);
+        quote_spanned!(span=> #[allow(unused)] #visibility #signature { ::core::unreachable!() })
+    });
+    quote_spanned!(span=> #function #batch_function)
 }

@@ -1,16 +1,63 @@
 //! Generates the expression that reads a field of the message.
 
-use proc_macro2::TokenStream;
-use quote::quote_spanned;
+use proc_macro2::{Span, TokenStream};
+use quote::{ToTokens as _, quote_spanned};
 
 use crate::parse::{Field, Step};
 
-/// Returns a reference to the field's value.
+/// Returns a reference to the field's value, or to an `Option` of it if the field has an index.
 pub(super) fn reference(field: &Field) -> TokenStream {
-    let Field { root, steps, span, .. } = field;
-    let steps = steps.iter().map(|step| match step {
-        Step::Member(member) => quote_spanned!(*span=> .#member),
-        Step::Call(method) => quote_spanned!(*span=> .#method()),
-    });
-    quote_spanned!(*span=> &#root #(#steps)*)
+    Access::new(field, &field.steps).into_reference()
+}
+
+/// A field expression under construction.
+///
+/// An index becomes a call to `get`, so that a message without the entry is rejected instead of causing a panic:
+/// `order.items[0].id` is read as `order.items.get(0).map(|entry| &entry.id)`.
+struct Access {
+    /// The `Option` that the last index produced.
+    lookup: Option<TokenStream>,
+    /// The steps since then, starting at its entry. Without an index, they start at the parameter.
+    value: TokenStream,
+    /// Whether `value` is a struct field, which a closure must return by reference.
+    is_member: bool,
+    span: Span,
+}
+
+impl Access {
+    fn new(field: &Field, steps: &[Step]) -> Self {
+        let mut access = Self { lookup: None, value: field.root.to_token_stream(), is_member: false, span: field.span };
+        for step in steps {
+            access.push(step);
+        }
+        access
+    }
+
+    fn push(&mut self, step: &Step) {
+        let generated = Span::mixed_site().located_at(self.span);
+        self.is_member = matches!(step, Step::Member(_));
+        match step {
+            Step::Member(member) => self.value.extend(quote_spanned!(self.span=> .#member)),
+            Step::Call(method) => self.value.extend(quote_spanned!(self.span=> .#method())),
+            Step::Index(index) => {
+                let value = &self.value;
+                let mut lookup = quote_spanned!(generated=> #value.get(#index));
+                if let Some(outer) = &self.lookup {
+                    lookup = quote_spanned!(generated=> #outer.and_then(|__entry| #lookup));
+                }
+                self.lookup = Some(lookup);
+                self.value = quote_spanned!(generated=> __entry);
+            }
+        }
+    }
+
+    fn into_reference(self) -> TokenStream {
+        let Self { lookup, value, is_member, span } = self;
+        let generated = Span::mixed_site().located_at(span);
+        match lookup {
+            None => quote_spanned!(span=> &#value),
+            Some(lookup) if is_member => quote_spanned!(generated=> &#lookup.map(|__entry| &#value)),
+            Some(lookup) => quote_spanned!(generated=> &#lookup.map(|__entry| #value)),
+        }
+    }
 }

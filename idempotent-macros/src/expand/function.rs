@@ -3,19 +3,22 @@
 use proc_macro2::{Span, TokenStream};
 use quote::quote_spanned;
 
-use super::{claim, closure, docs, signature};
+use super::claim::{self, Registration};
+use super::{attributes, closure, docs, signature};
 use crate::parse::Function;
 use crate::syntax::block;
 use crate::validate::{Each, Handler, Options};
 
-pub(super) fn expand(handler: &Handler, options: &Options, source_hash: u64) -> Function {
+pub(super) fn expand(mut function: Function, handler: &Handler, options: &Options, source_hash: u64) -> Function {
     let span = Span::mixed_site();
     let runtime = &options.runtime;
-    let mut function = handler.function.clone();
     function.signature = signature::rewrite(handler, options);
     function.attributes.push(docs::handler_section(&function.attributes, options));
+    if options.batch.is_some() {
+        function.attributes.push(attributes::allow_dead_code());
+    }
 
-    let mut claim = claim::expression(options, source_hash);
+    let mut claim = claim::expression(options, Registration::Register { source_hash });
     let mut parameters = quote_spanned!(span=> transaction);
     if let Some(Each { item, items, .. }) = &options.each {
         claim = quote_spanned!(span=> #runtime::__private::claims(&#items, |#item| #claim));
@@ -38,8 +41,11 @@ pub(super) fn expand(handler: &Handler, options: &Options, source_hash: u64) -> 
 fn call_runtime(handler: &Handler, options: &Options, closure: &TokenStream) -> TokenStream {
     let span = closure::result_span(handler);
     let runtime = options.runtime.located_at(span);
-    let database = signature::database_name(handler);
+    let database = signature::database_name(handler, options);
     let entry_point = match options {
+        Options { join: true, each: Some(_), .. } => quote_spanned!(span=> __private::process_joined_each),
+        Options { join: true, replay: true, .. } => quote_spanned!(span=> join_replay),
+        Options { join: true, .. } => quote_spanned!(span=> join),
         Options { each: Some(_), .. } => {
             let result = quote_spanned!(span=> #runtime::__private::process(#database, claim, #closure).await);
             return quote_spanned!(span=> #runtime::__private::delivered_each(claim, #result));

@@ -9,7 +9,7 @@ use crate::runtime::Runtime;
 use crate::syntax::{contains_ident, ok_type, referent, replace_lifetimes, shadowable, type_arguments};
 use crate::validate::{Each, Handler, Options, pool_name};
 
-/// Replaces the transaction with a pool, removes the claim, and wraps the return value.
+/// Replaces the transaction with a pool unless the handler joins it, removes the claim, and wraps the return value.
 pub(super) fn rewrite(handler: &Handler, options: &Options) -> Signature {
     let mut signature = handler.function.signature.clone();
     signature.asyncness.get_or_insert(Token![async](Span::mixed_site()));
@@ -23,8 +23,10 @@ pub(super) fn rewrite(handler: &Handler, options: &Options) -> Signature {
         && let FnArg::Typed(parameter) = &mut signature.inputs[transaction.index]
     {
         parameter.attrs.clear();
-        *parameter.pat = Pat::Verbatim(database_name(handler).into_token_stream());
-        *parameter.ty = Type::Verbatim(pool_type(&parameter.ty, &options.runtime));
+        *parameter.pat = Pat::Verbatim(database_name(handler, options).into_token_stream());
+        if !options.join {
+            *parameter.ty = Type::Verbatim(pool_type(&parameter.ty, &options.runtime));
+        }
     }
     if let Some(Each { items, parameter, .. }) = &options.each
         && let FnArg::Typed(parameter) = &mut signature.inputs[parameter.index]
@@ -39,8 +41,8 @@ pub(super) fn rewrite(handler: &Handler, options: &Options) -> Signature {
     signature
 }
 
-/// Returns the name of the parameter that replaces the transaction.
-pub(super) fn database_name(handler: &Handler) -> Option<Ident> {
+/// Returns the name of the parameter that takes the pool, or with `join` the caller's transaction.
+pub(super) fn database_name(handler: &Handler, options: &Options) -> Option<Ident> {
     let transaction = handler.transaction.as_ref()?;
     let attributes = &handler.function.attributes;
     let span = Span::mixed_site().located_at(transaction.syntax.pat.span());
@@ -48,6 +50,11 @@ pub(super) fn database_name(handler: &Handler) -> Option<Ident> {
     let is_mentioned = |name: &str| contains_ident(quote!(#(#attributes)*), name);
     Some(match transaction.name() {
         Some(name) if is_mentioned(&name.to_string()) => shadowable(name),
+        Some(name) if options.join => {
+            let mut name = name.clone();
+            name.set_span(span);
+            name
+        }
         _ => Ident::new("pool", span),
     })
 }
@@ -82,7 +89,7 @@ fn wrap_result(result: &Type, options: &Options) -> Type {
 }
 
 /// Removes the lifetime parameters that only the transaction and the claim used.
-fn remove_unused_lifetimes(signature: &mut Signature, handler: &Handler) {
+pub(super) fn remove_unused_lifetimes(signature: &mut Signature, handler: &Handler) {
     let replaced = handler.transaction.iter().chain(&handler.claim).map(|parameter| &parameter.syntax.ty);
     let replaced = quote!(#(#replaced)*);
     let body = &handler.function.body;

@@ -41,6 +41,14 @@ const OPTIONS: &[Syntax] = &[
     },
     Syntax { name: "replay", form: Form::Flag, example: "replay" },
     Syntax { name: "fingerprint", form: Form::String, example: r#"fingerprint = "{cmd.account}/{cmd.cents}""# },
+    Syntax { name: "isolation", form: Form::String, example: r#"isolation = "serializable""# },
+    Syntax { name: "wait", form: Form::String, example: r#"wait = "2s""# },
+    Syntax { name: "join", form: Form::Flag, example: "join" },
+    Syntax {
+        name: "batch",
+        form: Form::List { options: BATCH_OPTIONS, required: &["name", "over"] },
+        example: r#"batch(name = "grant_credits", over = "event")"#,
+    },
     Syntax { name: "each", form: Form::String, example: r#"each = "event in events""# },
     Syntax { name: "crate", form: Form::Path, example: r#"crate = "my_facade::idempotent_runtime""# },
 ];
@@ -48,6 +56,12 @@ const OPTIONS: &[Syntax] = &[
 const SEQUENCE_OPTIONS: &[Syntax] = &[
     Syntax { name: "entity", form: Form::String, example: r#"entity = "{order.id}""# },
     Syntax { name: "number", form: Form::String, example: r#"number = "order.version""# },
+    Syntax { name: "ties", form: Form::String, example: r#"ties = "run""# },
+];
+
+const BATCH_OPTIONS: &[Syntax] = &[
+    Syntax { name: "name", form: Form::String, example: r#"name = "grant_credits""# },
+    Syntax { name: "over", form: Form::String, example: r#"over = "event""# },
 ];
 
 /// The options as written. Nested options have unique names, so they are stored beside the others.
@@ -142,6 +156,9 @@ impl Arguments {
 }
 
 fn unknown_option(name: &Ident, known: &[Syntax]) -> String {
+    if SEQUENCE_OPTIONS.iter().any(|syntax| name == syntax.name) {
+        return format!("`{name}` belongs inside `sequence(…)`");
+    }
     let names = known.iter().map(|syntax| format!("`{}`", syntax.name)).collect::<Vec<_>>();
     format!("unknown option `{name}`; expected one of {}", names.join(", "))
 }

@@ -10,6 +10,7 @@ struct Unit {
     millis: u64,
 }
 
+const MILLISECOND: Unit = Unit { suffix: "ms", name: "millisecond", millis: 1 };
 const SECOND: Unit = Unit { suffix: "s", name: "second", millis: 1_000 };
 const MINUTE: Unit = Unit { suffix: "m", name: "minute", millis: 60 * SECOND.millis };
 const HOUR: Unit = Unit { suffix: "h", name: "hour", millis: 60 * MINUTE.millis };
@@ -35,6 +36,10 @@ impl DurationLiteral {
             return Err(syn::Error::new(literal.span(), message));
         }
         Ok(retention)
+    }
+
+    pub(crate) fn parse_wait(literal: &LitStr) -> syn::Result<Self> {
+        Self::parse("wait", literal, &[MILLISECOND, SECOND, MINUTE, HOUR, DAY, WEEK])
     }
 
     fn parse(option: &str, literal: &LitStr, units: &'static [Unit]) -> syn::Result<Self> {
@@ -84,6 +89,13 @@ mod tests {
         assert_eq!(seconds, [90, 120, 10_800, 2_592_000, 604_800, 3_153_600_000]);
         assert_eq!(retention("1w").unwrap().to_string(), "1 week");
         assert_eq!(retention("30d").unwrap().to_string(), "30 days");
+    }
+
+    #[test]
+    fn wait_also_accepts_zero_and_milliseconds() {
+        let wait = |text| DurationLiteral::parse_wait(&LitStr::new(text, Span::call_site()));
+        assert_eq!(["0s", "250ms", "2s", "1m"].map(|text| wait(text).unwrap().millis()), [0, 250, 2_000, 60_000]);
+        assert!(["", "2", "ms", "0.5s", "-1s", "36501d"].into_iter().all(|text| wait(text).is_err()));
     }
 
     #[test]

@@ -1,6 +1,6 @@
-//! Parses a path to a value in the message, such as `event.order.id()`.
+//! Parses a path to a value in the message, such as `event.order.id()` or `event["data"]["id"]`.
 
-use proc_macro2::{Ident, Span};
+use proc_macro2::{Ident, Literal, Span};
 use syn::Member;
 use syn::ext::IdentExt as _;
 
@@ -19,6 +19,8 @@ pub(crate) enum Step {
     Member(Member),
     /// `.method()`
     Call(Ident),
+    /// `["name"]` or `[0]`
+    Index(Literal),
 }
 
 impl Field {
@@ -46,17 +48,74 @@ fn find_variable<'v>(name: &str, variables: &'v [Ident]) -> Option<&'v Ident> {
 
 /// Splits `text` where the next step begins.
 fn split_name(text: &str) -> (&str, &str) {
-    text.split_at(text.find('.').unwrap_or(text.len()))
+    text.split_at(text.find(['.', '[']).unwrap_or(text.len()))
 }
 
 fn parse_steps(mut text: &str, span: Span) -> Option<Vec<Step>> {
     let mut steps = Vec::new();
     while !text.is_empty() {
-        let (name, rest) = split_name(text.strip_prefix('.')?);
-        steps.push(parse_member_or_call(name, span)?);
-        text = rest;
+        if let Some(bracketed) = text.strip_prefix('[') {
+            let (index, rest) = split_outside_strings(bracketed, ']')?;
+            steps.push(parse_index(index, span)?);
+            text = rest;
+        } else {
+            let (name, rest) = split_name(text.strip_prefix('.')?);
+            steps.push(parse_member_or_call(name, span)?);
+            text = rest;
+        }
     }
     Some(steps)
+}
+
+/// Splits `text` at the first `delimiter` that is not inside a double-quoted string.
+pub(super) fn split_outside_strings(text: &str, delimiter: char) -> Option<(&str, &str)> {
+    let mut in_string = false;
+    let mut chars = text.char_indices();
+    while let Some((index, char)) = chars.next() {
+        if char == '"' {
+            in_string = !in_string;
+        } else if in_string && char == '\\' {
+            chars.next();
+        } else if !in_string && char == delimiter {
+            return Some((&text[..index], chars.as_str()));
+        }
+    }
+    None
+}
+
+fn parse_index(text: &str, span: Span) -> Option<Step> {
+    let mut literal = match text.strip_prefix('"') {
+        Some(quoted) => Literal::string(&unescape(quoted.strip_suffix('"')?)?),
+        None => Literal::u64_unsuffixed(text.parse().ok()?),
+    };
+    literal.set_span(span);
+    Some(Step::Index(literal))
+}
+
+/// Resolves the escapes of a string literal. The compiler's lexer would report a bad one without a usable span.
+fn unescape(text: &str) -> Option<String> {
+    let mut unescaped = String::new();
+    let mut chars = text.chars();
+    while let Some(char) = chars.next() {
+        unescaped.push(match char {
+            '"' => return None,
+            '\\' => match chars.next()? {
+                'n' => '\n',
+                'r' => '\r',
+                't' => '\t',
+                '0' => '\0',
+                'u' => {
+                    let (digits, rest) = chars.as_str().strip_prefix('{')?.split_once('}')?;
+                    chars = rest.chars();
+                    char::from_u32(u32::from_str_radix(digits, 16).ok()?)?
+                }
+                escaped @ ('"' | '\'' | '\\') => escaped,
+                _ => return None,
+            },
+            plain => plain,
+        });
+    }
+    Some(unescaped)
 }
 
 fn parse_member_or_call(text: &str, span: Span) -> Option<Step> {
@@ -98,7 +157,9 @@ fn malformed_path(source: &str) -> String {
         return format!("this option takes a field, not a template; write `{path}` without braces");
     }
     let source = if source.is_empty() { "{}" } else { source };
-    format!("`{source}` is not a field; expected a parameter followed by `.field`, `.0` or `.method()`")
+    format!(
+        "`{source}` is not a field; expected a parameter followed by `.field`, `.0`, `.method()`, `[0]` or `[\"name\"]`"
+    )
 }
 
 fn unknown_variable(name: &str, variables: &[Ident]) -> String {

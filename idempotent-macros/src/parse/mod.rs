@@ -8,6 +8,6 @@ mod template;
 
 pub(crate) use arguments::Arguments;
 pub(crate) use duration::DurationLiteral;
-pub(crate) use field::{Field, Step};
+pub(crate) use field::{Field, Step, parse_ident};
 pub(crate) use function::Function;
 pub(crate) use template::Template;

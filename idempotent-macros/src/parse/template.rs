@@ -3,7 +3,7 @@
 use proc_macro2::Ident;
 use syn::LitStr;
 
-use super::field::Field;
+use super::field::{Field, split_outside_strings};
 use crate::errors::Errors;
 
 pub(crate) struct Template {
@@ -29,7 +29,7 @@ impl Template {
                 text.push_str(brace);
                 rest = after_escape;
             } else if brace == "{"
-                && let Some((path, after_field)) = after.split_once('}')
+                && let Some((path, after_field)) = split_outside_strings(after, '}')
             {
                 texts.push(std::mem::take(&mut text));
                 fields.push(errors.record(Field::parse(path, literal.span(), variables)));

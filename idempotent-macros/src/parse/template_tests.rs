@@ -18,6 +18,7 @@ fn steps(field: &Field) -> Vec<String> {
     let steps = field.steps.iter().map(|step| match step {
         Step::Member(member) => member.to_token_stream().to_string(),
         Step::Call(method) => format!("{method}()"),
+        Step::Index(index) => index.to_string(),
     });
     std::iter::once(field.root.to_string()).chain(steps).collect()
 }
@@ -64,5 +65,22 @@ fn fields_are_separated_by_punctuation() {
     }
     for separator in "!\"#$&'()*+,-./:;<=>?@[\\]^_`|~".chars() {
         assert!(parse(&format!("v1{{id}}{separator}{{event.id}}end")).is_ok(), "{separator}");
+    }
+}
+
+#[test]
+fn string_indices_can_contain_any_character() {
+    let template = parse(r#"{event["a.b"][0].id["}{]["]}:{event["\"}\\"]["\u{e9} %\n"].as_str()}"#).unwrap();
+    assert_eq!(template.texts, ["", ":", ""]);
+    assert_eq!(steps(&template.fields[0]), ["event", r#""a.b""#, "0", "id", r#""}{][""#]);
+    assert_eq!(steps(&template.fields[1]), ["event", r#""\"}\\""#, r#""é %\n""#, "as_str()"]);
+}
+
+#[test]
+fn indices_must_be_plain_literals() {
+    let expressions = ["[]", "[id]", "[-1]", "[0..2]", "[0", "[0]x", ".[0]"];
+    let strings = ["['a']", r#"["a]"#, r#"["a""b"]"#, r#"[r"a"]"#, r#"["\q"]"#, r#"["\u{d800}"]"#];
+    for index in expressions.into_iter().chain(strings) {
+        assert!(parse(&format!("{{event{index}}}")).is_err(), "{index}");
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Validation always produces a [`Handler`] and [`Options`]. Whatever is invalid is reported and left out.
 
+mod batch;
 mod each;
 mod handler;
 mod options;
@@ -9,7 +10,8 @@ mod return_type;
 mod rules;
 mod transaction;
 
+pub(crate) use batch::Batch;
 pub(crate) use each::Each;
 pub(crate) use handler::{Handler, MutableVariable, Parameter};
-pub(crate) use options::Options;
+pub(crate) use options::{Isolation, Options, Ties};
 pub(crate) use transaction::pool_name;

@@ -4,6 +4,7 @@ use proc_macro2::Ident;
 use syn::LitStr;
 use syn::ext::IdentExt as _;
 
+use super::batch::Batch;
 use super::each::Each;
 use super::handler::Handler;
 use super::rules;
@@ -12,7 +13,8 @@ use crate::parse::{Arguments, DurationLiteral, Field, Template};
 use crate::runtime::Runtime;
 
 /// The options that share the last column of the catalog. Users keep snapshots of it, so the order is fixed.
-const CATALOG_OPTIONS: &[&str] = &["occurred_at", "number", "replay", "each"];
+const CATALOG_OPTIONS: &[&str] =
+    &["occurred_at", "number", "ties", "replay", "each", "isolation", "wait", "join", "batch"];
 
 pub(crate) struct Options {
     pub(crate) runtime: Runtime,
@@ -24,6 +26,10 @@ pub(crate) struct Options {
     pub(crate) retention: DurationLiteral,
     pub(crate) consumer: String,
     pub(crate) replay: bool,
+    pub(crate) isolation: Option<Isolation>,
+    pub(crate) wait: Option<DurationLiteral>,
+    pub(crate) join: bool,
+    pub(crate) batch: Option<Batch>,
     pub(crate) each: Option<Each>,
     /// Whether `each` was given, valid or not. Callers then expect a `Batch` instead of an `Outcome`.
     pub(crate) returns_batch: bool,
@@ -34,6 +40,20 @@ pub(crate) struct Options {
 pub(crate) struct Sequence {
     pub(crate) entity: Template,
     pub(crate) number: Field,
+    pub(crate) ties: Ties,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ties {
+    Skip,
+    Run,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Isolation {
+    ReadCommitted,
+    RepeatableRead,
+    Serializable,
 }
 
 impl Options {
@@ -57,6 +77,10 @@ impl Options {
                 .unwrap_or(DurationLiteral::DEFAULT_RETENTION),
             consumer: values.consumer(handler, package),
             replay: arguments.has("replay"),
+            isolation: values.parse("isolation", parse_isolation),
+            wait: values.parse("wait", DurationLiteral::parse_wait),
+            join: arguments.has("join"),
+            batch: Batch::validate(arguments, handler, errors),
             each,
             returns_batch: arguments.has("each"),
             catalog_text: catalog_text(arguments),
@@ -64,6 +88,8 @@ impl Options {
         rules::check(arguments, handler, errors);
         if let Some(each) = &options.each {
             options.check_item_is_used(&each.item, arguments, errors);
+        } else if let Some(batch) = &options.batch {
+            options.check_item_is_used(&batch.message, arguments, errors);
         }
         options
     }
@@ -117,7 +143,8 @@ impl Values<'_> {
     fn sequence(&mut self) -> Option<Sequence> {
         let entity = self.template("entity");
         let number = self.field("number");
-        Some(Sequence { entity: entity?, number: number? })
+        let ties = self.parse("ties", parse_ties).unwrap_or(Ties::Skip);
+        Some(Sequence { entity: entity?, number: number?, ties })
     }
 
     fn consumer(&mut self, handler: &Handler, package: &str) -> String {
@@ -136,6 +163,26 @@ impl Values<'_> {
     }
 }
 
+fn parse_ties(literal: &LitStr) -> syn::Result<Ties> {
+    match literal.value().as_str() {
+        "skip" => Ok(Ties::Skip),
+        "run" => Ok(Ties::Run),
+        _ => Err(syn::Error::new(literal.span(), r#"`ties` must be "skip" or "run""#)),
+    }
+}
+
+fn parse_isolation(literal: &LitStr) -> syn::Result<Isolation> {
+    match literal.value().to_ascii_lowercase().as_str() {
+        "read committed" => Ok(Isolation::ReadCommitted),
+        "repeatable read" => Ok(Isolation::RepeatableRead),
+        "serializable" => Ok(Isolation::Serializable),
+        _ => {
+            let message = r#"`isolation` must be "read committed", "repeatable read" or "serializable""#;
+            Err(syn::Error::new(literal.span(), message))
+        }
+    }
+}
+
 fn catalog_text(arguments: &Arguments) -> String {
     let given = CATALOG_OPTIONS.iter().filter(|option| arguments.has(option));
     given.map(|option| describe(option, arguments)).collect::<Vec<_>>().join(", ")
@@ -144,6 +191,7 @@ fn catalog_text(arguments: &Arguments) -> String {
 fn describe(option: &str, arguments: &Arguments) -> String {
     match arguments.value(option) {
         Some(literal) => format!("{option} = {:?}", literal.value()),
+        None if option == "batch" => format!("batch({}, {})", describe("name", arguments), describe("over", arguments)),
         None => option.to_owned(),
     }
 }

@@ -17,8 +17,11 @@ struct Conflict {
 }
 
 const CONFLICTS: &[Conflict] = &[
-    Conflict { option: "replay", with: "each", reason: "which returns one value for all items" },
-    Conflict { option: "fingerprint", with: "each", reason: "which cannot reject a single item" },
+    Conflict { option: "replay", with: "each", reason: "which returns one value for all items; use `batch`" },
+    Conflict { option: "fingerprint", with: "each", reason: "which cannot reject a single item; use `batch`" },
+    Conflict { option: "batch", with: "each", reason: "whose body already takes many messages" },
+    Conflict { option: "batch", with: "join", reason: "because a batch commits and rolls back its own transactions" },
+    Conflict { option: "isolation", with: "join", reason: "because the caller begins the transaction; set it there" },
 ];
 
 pub(super) fn check(arguments: &Arguments, handler: &Handler, errors: &mut Errors) {
@@ -31,7 +34,10 @@ pub(super) fn check(arguments: &Arguments, handler: &Handler, errors: &mut Error
     if arguments.has("each")
         && let Some(claim) = &handler.claim
     {
-        errors.report(&claim.syntax, "`#[claim]` cannot be used with `each`, which has a claim for every item");
+        errors.report(
+            &claim.syntax,
+            "`#[claim]` cannot be used with `each`, which has a claim for every item; use `batch`",
+        );
     }
     if arguments.has("replay")
         && let Some(value) = handler.result.clone().as_mut().and_then(ok_type)
@@ -52,5 +58,8 @@ fn check_key(arguments: &Arguments, handler: &Handler, errors: &mut Errors) {
     }
     for option in REQUIRE_KEY.iter().filter_map(|option| arguments.name(option)) {
         errors.report(option, format!("`{option}` requires `key`"));
+    }
+    if let Some(ties) = arguments.value("ties").filter(|ties| ties.value() == "run") {
+        errors.report(ties, r#"`ties = "run"` requires `key`, which tells a new message from a redelivery"#);
     }
 }

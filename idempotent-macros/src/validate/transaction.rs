@@ -30,7 +30,9 @@ pub(super) fn find(signature: &Signature, errors: &mut Errors) -> Option<usize> 
     let problem = "`#[idempotent]` requires a transaction parameter";
     let example = "`tx: &mut PgTransaction<'_>`";
     match (find_pool(signature), alias) {
-        (Some(pool), _) => errors.report(pool, format!("{problem} such as {example}; callers still pass the pool")),
+        (Some(pool), _) => {
+            errors.report(pool, format!("{problem} such as {example}; the macro replaces it with a pool"));
+        }
         (None, Some((_, alias))) => errors.report(alias, format!("{problem}; if this is it, mark it with `#[tx]`")),
         (None, None) => errors.report(&signature.ident, format!("{problem} such as {example}")),
     }

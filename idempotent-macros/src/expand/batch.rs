@@ -1,0 +1,133 @@
+//! Generates the function that `batch(name, over)` adds beside the handler.
+//!
+//! It gets its own copy of the body. Calling a common function would not work everywhere: a trait `impl` has no room for
+//! one, and a macro cannot see whether a function without `self` is free or associated.
+
+use proc_macro2::{Span, TokenStream};
+use quote::{ToTokens as _, quote_spanned};
+use syn::spanned::Spanned as _;
+use syn::{FnArg, Generics, Pat, PatType, ReturnType, Signature, Type, TypeParamBound, TypeReference, WherePredicate};
+
+use super::claim::{self, Registration};
+use super::{attributes, closure, docs, signature};
+use crate::parse::Function;
+use crate::syntax::{block, is_punct, ok_type, type_name, ungroup};
+use crate::validate::{Batch, Handler, Options};
+
+pub(super) fn expand(mut function: Function, handler: &Handler, options: &Options, batch: &Batch) -> Function {
+    let span = Span::mixed_site();
+    function.signature = signature(handler, options, batch);
+    // The doc comment and the fields of `#[instrument]` describe a single message.
+    function.attributes.retain(|other| !attributes::is_doc_comment(other) && !attributes::is_instrument(other));
+    attributes::relax_expectations(&mut function.attributes);
+    function.attributes.push(docs::batch_function(&handler.function.signature.ident, options, batch));
+    function.attributes.push(attributes::allow_dead_code());
+
+    let runtime = &options.runtime;
+    let message = &batch.message;
+    let claim = claim::expression(options, Registration::Skip);
+    let mut claims =
+        quote_spanned!(span=> let __claims = #runtime::__private::batch_claims(__messages, |#message| #claim););
+    let mut bindings = bind_message(handler, batch);
+    if let Some(bind_claim) = closure::bind_claim(handler) {
+        // The runtime takes ownership of the claims, so the body borrows copies.
+        claims.extend(quote_spanned!(span=> let __copies = &::core::clone::Clone::clone(&__claims);));
+        bindings.extend(quote_spanned!(span=> let claim = &__copies[__index]; #bind_claim));
+    }
+    bindings.extend(closure::bindings(handler, options));
+
+    let (inner_attributes, body) = function.split_body();
+    let closure = closure::expand(handler, &quote_spanned!(span=> transaction, __index), &bindings, &body);
+    let call = call_runtime(handler, options, &closure);
+    let statements = quote_spanned! {span=>
+        #(#inner_attributes)*
+        #claims
+        return #call;
+    };
+    function.body = block(statements, body.span());
+    function
+}
+
+fn call_runtime(handler: &Handler, options: &Options, closure: &TokenStream) -> TokenStream {
+    let span = closure::result_span(handler);
+    let runtime = options.runtime.located_at(span);
+    let pool = signature::database_name(handler, options);
+    let entry_point =
+        if options.replay { quote_spanned!(span=> replay_batch) } else { quote_spanned!(span=> deliver_batch) };
+    quote_spanned!(span=> #runtime::#entry_point(#pool, #runtime::__private::all_ok(__claims), #closure).await)
+}
+
+/// Declares the message for one run of the body. It is unused if only the templates read it.
+fn bind_message(handler: &Handler, batch: &Batch) -> TokenStream {
+    let PatType { pat, ty, .. } = &batch.parameter.syntax;
+    let span = Span::mixed_site().located_at(ty.span());
+    let mut message = quote_spanned!(span=> &__messages[__index]);
+    if borrowed_element(ty, &handler.function.signature.generics).is_none() {
+        message = quote_spanned!(span=> ::core::clone::Clone::clone(#message));
+    }
+    quote_spanned!(span=> #[allow(unused_variables)] let #pat = #message;)
+}
+
+/// Returns the handler's rewritten signature, with a slice of messages and a result for each.
+pub(super) fn signature(handler: &Handler, options: &Options, batch: &Batch) -> Signature {
+    let span = Span::mixed_site();
+    let runtime = &options.runtime;
+    let mut signature = signature::rewrite(handler, options);
+    signature.ident = batch.name.clone();
+
+    for input in &mut signature.inputs {
+        let FnArg::Typed(PatType { attrs, pat, ty, .. }) = input else { continue };
+        attributes::relax_expectations(attrs);
+        if matches!(&**pat, Pat::Ident(pattern) if pattern.ident == batch.message) {
+            **pat = Pat::Verbatim(quote_spanned!(span=> __messages));
+            let slice = if let Some(TypeReference { lifetime, elem, .. }) = borrowed_element(ty, &signature.generics) {
+                quote_spanned!(span=> &#lifetime [#elem])
+            } else {
+                quote_spanned!(span=> &[#ty])
+            };
+            **ty = Type::Verbatim(slice);
+        }
+    }
+    if let ReturnType::Type(_, output) = &mut signature.output {
+        let single = output.to_token_stream();
+        match ok_type(output) {
+            Some(value) => *value = Type::Verbatim(quote_spanned!(span=> #runtime::__private::Vec<#single>)),
+            None => **output = Type::Verbatim(quote_spanned!(span=> #runtime::__private::PerMessage<#single>)),
+        }
+    }
+    signature
+}
+
+/// Returns `ty` if it is a `&T` that can borrow from a `&[T]`. For any other type, such as `u64` or `&str`, the slice
+/// holds that type and the body gets a clone.
+fn borrowed_element<'t>(ty: &'t Type, generics: &Generics) -> Option<&'t TypeReference> {
+    let Type::Reference(reference) = ungroup(ty) else { return None };
+    let is_static = reference.lifetime.as_ref().is_some_and(|lifetime| lifetime.ident == "static");
+    (!is_static && !is_unsized(&reference.elem, generics)).then_some(reference)
+}
+
+fn is_unsized(ty: &Type, generics: &Generics) -> bool {
+    let Some(name) = type_name(ty) else {
+        return match ungroup(ty) {
+            Type::ImplTrait(opaque) => opaque.bounds.iter().any(is_maybe_sized),
+            other => matches!(other, Type::Slice(_) | Type::TraitObject(_)),
+        };
+    };
+    let mut bounds = Vec::new();
+    for parameter in generics.type_params().filter(|parameter| parameter.ident == name) {
+        bounds.extend(&parameter.bounds);
+    }
+    for predicate in generics.where_clause.iter().flat_map(|clause| &clause.predicates) {
+        if let WherePredicate::Type(predicate) = predicate
+            && type_name(&predicate.bounded_ty).as_ref() == Some(&name)
+        {
+            bounds.extend(&predicate.bounds);
+        }
+    }
+    ["str", "CStr", "OsStr", "Path", "RawValue"].contains(&name.as_str()) || bounds.into_iter().any(is_maybe_sized)
+}
+
+/// Matches `?Sized`.
+fn is_maybe_sized(bound: &TypeParamBound) -> bool {
+    bound.to_token_stream().into_iter().any(|token| is_punct(&token, '?'))
+}

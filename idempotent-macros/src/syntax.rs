@@ -56,10 +56,18 @@ pub(crate) fn type_arguments(ty: &mut Type) -> Vec<&mut Type> {
     types.collect()
 }
 
-/// Returns the `T` of `Result<T, E>`, or `None` if only the compiler can tell.
+/// Returns the `T` of a well-known `Result` type. Only the compiler can resolve other aliases: `ApiResult<T>`, and even a
+/// plain `Result<T>`, may stand for `Result<Json<T>, E>`.
 pub(crate) fn ok_type(result: &mut Type) -> Option<&mut Type> {
-    let is_result = type_name(result)?.ends_with("Result");
-    type_arguments(result).into_iter().next().filter(|_| is_result)
+    let Type::Path(path) = ungroup(result) else { return None };
+    let path = path.path.segments.iter().map(|segment| segment.ident.to_string()).collect::<Vec<_>>().join("::");
+    let arguments = type_arguments(result);
+    let is_known = match path.as_str() {
+        "Result" => arguments.len() == 2,
+        "std::result::Result" | "core::result::Result" | "sqlx::Result" | "anyhow::Result" | "eyre::Result" => true,
+        _ => false,
+    };
+    arguments.into_iter().next().filter(|_| is_known)
 }
 
 /// Returns `ty` with every lifetime replaced by `name`.

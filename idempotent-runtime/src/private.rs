@@ -19,6 +19,8 @@ pub use crate::api::process::process;
 pub use crate::catalog::{Handler, IDEMPOTENT_RUNTIME_HANDLERS, Registration};
 use crate::claim::Claim;
 use crate::database::Database;
+use crate::key::KeyPart;
+use crate::outcome::{Batch, Outcome};
 pub use crate::telemetry::delivered_each;
 pub use crate::timestamp::Number;
 
@@ -36,6 +38,12 @@ impl<T, E> HandlerResult for Result<T, E> {
     type Ok = T;
     type Err = E;
 }
+
+/// Turns an alias of `Result<T, E>` into `Result<Outcome<T>, E>`.
+pub type WithOutcome<R> = Result<Outcome<<R as HandlerResult>::Ok>, <R as HandlerResult>::Err>;
+
+/// Turns an alias of `Result<T, E>` into `Result<Batch<T>, E>`.
+pub type WithBatch<R> = Result<Batch<<R as HandlerResult>::Ok>, <R as HandlerResult>::Err>;
 
 /// The result of a batch function whose handler returns `R`.
 pub type PerMessage<R> = Result<Vec<R>, <R as HandlerResult>::Err>;
@@ -87,4 +95,13 @@ pub fn batch_claims<M>(messages: &[M], claim: impl Fn(&M) -> Claim) -> Vec<Claim
 #[must_use]
 pub fn all_ok(claims: Vec<Claim>) -> Vec<Result<Claim>> {
     claims.into_iter().map(Ok).collect()
+}
+
+/// Returns `to_string(value)`, or `None` if `value` is a JSON `null` or a blank JSON string.
+///
+/// The type is recognised by name, because this must also work without the `json` feature and in generic handlers.
+pub fn unless_missing_json<'v, V: ?Sized, S: KeyPart>(value: &'v V, to_string: impl FnOnce(&'v V) -> S) -> Option<S> {
+    let text = to_string(value);
+    let is_missing = text.key_part().is_some_and(|text| text == "null" || text.trim_matches('"').trim().is_empty());
+    if is_missing && std::any::type_name::<V>().contains("serde_json::") { None } else { Some(text) }
 }

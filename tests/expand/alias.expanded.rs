@@ -1,30 +1,30 @@
 #[cfg_attr(doc, doc = " # Idempotency …")]
 async fn capture(
+    #[cfg(doc)]
     pool: &<Tx<'static> as ::idempotent_runtime::__private::Tx>::Pool,
+    #[cfg(not(doc))]
+    __pool: &<Tx<'static> as ::idempotent_runtime::__private::Tx>::Pool,
     payment: &Payment,
-) -> ::core::result::Result<
-    ::idempotent_runtime::Outcome<
-        <Captured as ::idempotent_runtime::__private::HandlerResult>::Ok,
-    >,
-    <Captured as ::idempotent_runtime::__private::HandlerResult>::Err,
-> {
-    let claim = &::idempotent_runtime::__private::register!(
+) -> ::idempotent_runtime::__private::WithOutcome<Captured> {
+    #[cfg(doc)]
+    let __pool = pool;
+    let __claim = &::idempotent_runtime::__private::register!(
         ::idempotent_runtime::__private::Handler { consumer : "shop.capture", key :
         "{payment.id}", sender : "{payment.provider}", retention : 604800, entity : "",
         fingerprint : "", options : "", }, 300714677543533689u64
     )
         .claim(&[&payment.id], &[&payment.provider], &[], &[]);
-    let claim: &Claim = { claim };
+    let claim: &Claim = { __claim };
     return ::idempotent_runtime::deliver(
-            pool,
-            claim,
-            async move |transaction| {
-                if let ::core::option::Option::Some(first) = ::core::option::Option::None::<
+            __pool,
+            __claim,
+            async move |__transaction| {
+                if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
                     Captured,
                 > {
-                    return first;
+                    return __result;
                 }
-                let tx: &mut Tx<'_> = { transaction };
+                let tx: &mut Tx<'_> = { __transaction };
                 {
                     let key = claim.idempotency_key("capture");
                     payment.capture(tx, &key).await

@@ -1,10 +1,15 @@
 #[cfg_attr(doc, doc = " # Idempotency …")]
 #[allow(dead_code)]
 async fn grant_credit(
+    #[cfg(doc)]
     pool: &::idempotent_runtime::__private::PgPool,
+    #[cfg(not(doc))]
+    __pool: &::idempotent_runtime::__private::PgPool,
     event: &Credit,
 ) -> sqlx::Result<::idempotent_runtime::Outcome<i64>> {
-    let claim = &::idempotent_runtime::__private::register!(
+    #[cfg(doc)]
+    let __pool = pool;
+    let __claim = &::idempotent_runtime::__private::register!(
         ::idempotent_runtime::__private::Handler { consumer : "shop.grant_credit", key :
         "{event.id}", sender : "", retention : 604800, entity : "", fingerprint : "",
         options :
@@ -13,17 +18,17 @@ async fn grant_credit(
     )
         .claim(&[&event.id], &[], &[], &[])
         .isolation(::idempotent_runtime::Isolation::Serializable);
-    let claim: &Claim = { claim };
+    let claim: &Claim = { __claim };
     return ::idempotent_runtime::deliver(
-            pool,
-            claim,
-            async move |transaction| {
-                if let ::core::option::Option::Some(first) = ::core::option::Option::None::<
+            __pool,
+            __claim,
+            async move |__transaction| {
+                if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
                     sqlx::Result<i64>,
                 > {
-                    return first;
+                    return __result;
                 }
-                let tx: &mut PgTransaction<'_> = { transaction };
+                let tx: &mut PgTransaction<'_> = { __transaction };
                 '_body: { event.apply(tx, claim).await }
             },
         )
@@ -32,13 +37,23 @@ async fn grant_credit(
 /// # Idempotency …
 #[allow(dead_code)]
 async fn grant_credits(
+    #[cfg(doc)]
     pool: &::idempotent_runtime::__private::PgPool,
+    #[cfg(not(doc))]
+    __pool: &::idempotent_runtime::__private::PgPool,
+    #[cfg(doc)]
+    messages: &[Credit],
+    #[cfg(not(doc))]
     __messages: &[Credit],
 ) -> sqlx::Result<
     ::idempotent_runtime::__private::Vec<
         sqlx::Result<::idempotent_runtime::Outcome<i64>>,
     >,
 > {
+    #[cfg(doc)]
+    let __pool = pool;
+    #[cfg(doc)]
+    let __messages = messages;
     let __claims = ::idempotent_runtime::__private::batch_claims(
         __messages,
         |event| {
@@ -57,19 +72,19 @@ async fn grant_credits(
     );
     let __copies = &::core::clone::Clone::clone(&__claims);
     return ::idempotent_runtime::deliver_batch(
-            pool,
+            __pool,
             ::idempotent_runtime::__private::all_ok(__claims),
-            async move |transaction, __index| {
-                if let ::core::option::Option::Some(first) = ::core::option::Option::None::<
+            async move |__transaction, __index| {
+                if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
                     sqlx::Result<i64>,
                 > {
-                    return first;
+                    return __result;
                 }
                 #[allow(unused_variables)]
                 let event = &__messages[__index];
-                let claim = &__copies[__index];
-                let claim: &Claim = { claim };
-                let tx: &mut PgTransaction<'_> = { transaction };
+                let __claim = &__copies[__index];
+                let claim: &Claim = { __claim };
+                let tx: &mut PgTransaction<'_> = { __transaction };
                 '_body: { event.apply(tx, claim).await }
             },
         )

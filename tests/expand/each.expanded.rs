@@ -1,9 +1,14 @@
 #[cfg_attr(doc, doc = " # Idempotency …")]
 async fn import<DB: Database>(
+    #[cfg(doc)]
     pool: &::idempotent_runtime::__private::Pool<DB>,
+    #[cfg(not(doc))]
+    __pool: &::idempotent_runtime::__private::Pool<DB>,
     events: Vec<Event>,
 ) -> sqlx::Result<::idempotent_runtime::Batch<usize>> {
-    let claim = &::idempotent_runtime::__private::claims(
+    #[cfg(doc)]
+    let __pool = pool;
+    let __claim = &::idempotent_runtime::__private::claims(
         &events,
         |event| {
             ::idempotent_runtime::__private::register!(
@@ -15,20 +20,20 @@ async fn import<DB: Database>(
         },
     );
     return ::idempotent_runtime::__private::delivered_each(
-        claim,
+        __claim,
         ::idempotent_runtime::__private::process(
-                pool,
-                claim,
-                async move |transaction, outcomes| {
-                    if let ::core::option::Option::Some(first) = ::core::option::Option::None::<
+                __pool,
+                __claim,
+                async move |__transaction, __outcomes| {
+                    if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
                         sqlx::Result<usize>,
                     > {
-                        return first;
+                        return __result;
                     }
-                    let tx: &mut Transaction<'_, DB> = { transaction };
+                    let tx: &mut Transaction<'_, DB> = { __transaction };
                     let events = ::idempotent_runtime::__private::new_ones(
                         events,
-                        outcomes,
+                        __outcomes,
                     );
                     {
                         insert_all(tx, &events).await?;

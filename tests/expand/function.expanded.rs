@@ -1,25 +1,30 @@
 /// Adds the credit to the account and returns the new balance in cents.
 /// # Idempotency …
 pub async fn grant_credit(
+    #[cfg(doc)]
     pool: &::idempotent_runtime::__private::PgPool,
+    #[cfg(not(doc))]
+    __pool: &::idempotent_runtime::__private::PgPool,
     event: &CreditGranted,
 ) -> sqlx::Result<::idempotent_runtime::Outcome<i64>> {
-    let claim = &::idempotent_runtime::__private::register!(
+    #[cfg(doc)]
+    let __pool = pool;
+    let __claim = &::idempotent_runtime::__private::register!(
         ::idempotent_runtime::__private::Handler { consumer : "shop.grant_credit", key :
         "{event.id}", sender : "", retention : 604800, entity : "", fingerprint : "",
         options : "", }, 3078223078175627344u64
     )
         .claim(&[&event.id], &[], &[], &[]);
     return ::idempotent_runtime::deliver(
-            pool,
-            claim,
-            async move |transaction| {
-                if let ::core::option::Option::Some(first) = ::core::option::Option::None::<
+            __pool,
+            __claim,
+            async move |__transaction| {
+                if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
                     sqlx::Result<i64>,
                 > {
-                    return first;
+                    return __result;
                 }
-                let tx: &mut PgTransaction<'_> = { transaction };
+                let tx: &mut PgTransaction<'_> = { __transaction };
                 '_body: {
                     sqlx::query_scalar(
                             "UPDATE account SET cents = cents + $1 RETURNING cents",

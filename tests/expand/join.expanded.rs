@@ -2,8 +2,8 @@
 async fn record(
     tx: &mut Transaction<'static, Postgres>,
     event: &Value,
-) -> ApiResult<::idempotent_runtime::Outcome<Receipt>> {
-    let claim = &::idempotent_runtime::__private::register!(
+) -> ::idempotent_runtime::__private::WithOutcome<ApiResult<Receipt>> {
+    let __claim = &::idempotent_runtime::__private::register!(
         ::idempotent_runtime::__private::Handler { consumer : "shop.record", key :
         "{event[\"data\"][\"id\"]}", sender : "", retention : 604800, entity : "",
         fingerprint : "", options : "wait = \"2s\", join", }, 6248752422169318780u64
@@ -22,14 +22,14 @@ async fn record(
         .wait(::core::time::Duration::from_millis(2000u64));
     return ::idempotent_runtime::join(
             tx,
-            claim,
-            async move |transaction| {
-                if let ::core::option::Option::Some(first) = ::core::option::Option::None::<
+            __claim,
+            async move |__transaction| {
+                if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
                     ApiResult<Receipt>,
                 > {
-                    return first;
+                    return __result;
                 }
-                let tx: &mut Transaction<'_, Postgres> = { transaction };
+                let tx: &mut Transaction<'_, Postgres> = { __transaction };
                 '_body: { insert(tx, event).await }
             },
         )

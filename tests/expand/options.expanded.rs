@@ -1,9 +1,14 @@
 #[cfg_attr(doc, doc = " # Idempotency …")]
 async fn transfer(
+    #[cfg(doc)]
     pool: &::idempotent_runtime::__private::PgPool,
+    #[cfg(not(doc))]
+    __pool: &::idempotent_runtime::__private::PgPool,
     cmd: &Transfer,
 ) -> sqlx::Result<::idempotent_runtime::Outcome<Receipt>> {
-    let claim = &::idempotent_runtime::__private::register!(
+    #[cfg(doc)]
+    let __pool = pool;
+    let __claim = &::idempotent_runtime::__private::register!(
         ::idempotent_runtime::__private::Handler { consumer : "shop.transfer", key :
         "{cmd.id}", sender : "", retention : 604800, entity : "{cmd.account}",
         fingerprint : "{cmd.account}/{cmd.cents}", options :
@@ -14,15 +19,15 @@ async fn transfer(
         .occurred_at(&cmd.created)
         .number(&cmd.version);
     return ::idempotent_runtime::replay(
-            pool,
-            claim,
-            async move |transaction| {
-                if let ::core::option::Option::Some(first) = ::core::option::Option::None::<
+            __pool,
+            __claim,
+            async move |__transaction| {
+                if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
                     sqlx::Result<Receipt>,
                 > {
-                    return first;
+                    return __result;
                 }
-                let conn: &mut PgConnection = { transaction };
+                let conn: &mut PgConnection = { __transaction };
                 '_body: { cmd.apply(conn).await }
             },
         )

@@ -20,6 +20,7 @@ pub(super) fn expand(mut function: Function, handler: &Handler, options: &Option
     // The doc comment and the fields of `#[instrument]` describe a single message.
     function.attributes.retain(|other| !attributes::is_doc_comment(other) && !attributes::is_instrument(other));
     attributes::relax_expectations(&mut function.attributes);
+    let documented_names = docs::rename_parameters(&mut function);
     function.attributes.push(docs::batch_function(&handler.function.signature.ident, options, batch));
     function.attributes.push(attributes::allow_dead_code());
 
@@ -32,15 +33,16 @@ pub(super) fn expand(mut function: Function, handler: &Handler, options: &Option
     if let Some(bind_claim) = closure::bind_claim(handler) {
         // The runtime takes ownership of the claims, so the body borrows copies.
         claims.extend(quote_spanned!(span=> let __copies = &::core::clone::Clone::clone(&__claims);));
-        bindings.extend(quote_spanned!(span=> let claim = &__copies[__index]; #bind_claim));
+        bindings.extend(quote_spanned!(span=> let __claim = &__copies[__index]; #bind_claim));
     }
     bindings.extend(closure::bindings(handler, options));
 
     let (inner_attributes, body) = function.split_body();
-    let closure = closure::expand(handler, &quote_spanned!(span=> transaction, __index), &bindings, &body);
+    let closure = closure::expand(handler, &quote_spanned!(span=> __transaction, __index), &bindings, &body);
     let call = call_runtime(handler, options, &closure);
     let statements = quote_spanned! {span=>
         #(#inner_attributes)*
+        #documented_names
         #claims
         return #call;
     };

@@ -18,9 +18,9 @@ pub(super) fn expression(options: &Options, registration: Registration) -> Token
     let span = Span::mixed_site();
     let runtime = &options.runtime;
     let handler = handler(options, registration);
-    let key = fields(options.key.as_ref()).map(field::reference);
+    let key = fields(options.key.as_ref()).map(|field| field::identifying_reference(field, runtime));
     let sender = fields(options.sender.as_ref()).map(field::reference);
-    let entity = fields(entity(options)).map(field::reference);
+    let entity = fields(entity(options)).map(|field| field::identifying_reference(field, runtime));
     let fingerprint = fields(options.fingerprint.as_ref()).map(field::reference);
     let mut claim = quote_spanned! {span=>
         #handler.claim(&[#(#key),*], &[#(#sender),*], &[#(#entity),*], &[#(#fingerprint),*])

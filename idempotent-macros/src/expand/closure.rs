@@ -13,10 +13,10 @@ pub(super) fn expand(handler: &Handler, parameters: &TokenStream, bindings: &Tok
     let result = handler.result.as_ref().map(erase_impl_trait);
     // A `return` that never runs fixes the closure's type. A mismatch is then reported at the wrong value instead of
     // at the whole body.
-    let typed_return = quote_spanned!(result_span(handler)=> return first;);
+    let typed_return = quote_spanned!(result_span(handler)=> return __result;);
     let label = needs_label(body).then(|| quote_spanned!(body.span()=> '_body:));
     let statements = quote_spanned! {span=>
-        if let ::core::option::Option::Some(first) = ::core::option::Option::None::<#result> {
+        if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<#result> {
             #typed_return
         }
         #bindings
@@ -44,10 +44,10 @@ pub(super) fn bindings(handler: &Handler, options: &Options) -> TokenStream {
     let runtime = &options.runtime;
     let mut bindings = TokenStream::new();
     if let Some(transaction) = &handler.transaction {
-        bindings.extend(bind(transaction, &quote_spanned!(span=> transaction)));
+        bindings.extend(bind(transaction, &quote_spanned!(span=> __transaction)));
     }
     if let Some(Each { items, parameter, .. }) = &options.each {
-        let new_items = quote_spanned!(span=> #runtime::__private::new_ones(#items, outcomes));
+        let new_items = quote_spanned!(span=> #runtime::__private::new_ones(#items, __outcomes));
         let PatType { attrs, pat, .. } = &parameter.syntax;
         bindings.extend(quote_spanned!(span=> #(#attrs)* let #pat = #new_items;));
     }
@@ -61,7 +61,7 @@ pub(super) fn bindings(handler: &Handler, options: &Options) -> TokenStream {
 pub(super) fn bind_claim(handler: &Handler) -> Option<TokenStream> {
     let claim = handler.claim.as_ref()?;
     let span = Span::mixed_site().located_at(claim.syntax.ty.span());
-    Some(bind(claim, &quote_spanned!(span=> claim)))
+    Some(bind(claim, &quote_spanned!(span=> __claim)))
 }
 
 /// Turns a parameter into a `let`. The type annotation coerces a transaction to its connection where the user asked

@@ -1,14 +1,16 @@
-//! Generates the `# Idempotency` section of a handler's documentation.
+//! Generates what rustdoc shows of a handler, mainly its `# Idempotency` section.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::iter::once;
 
-use proc_macro2::{Ident, Span};
-use syn::{Attribute, parse_quote_spanned};
+use proc_macro2::{Ident, Span, TokenStream};
+use quote::quote_spanned;
+use syn::spanned::Spanned as _;
+use syn::{Attribute, FnArg, Pat, PatType, parse_quote_spanned};
 
-use super::attributes::is_doc_comment;
-use crate::parse::Template;
+use super::attributes::{is_built_in, is_doc_comment};
+use crate::parse::{Function, Template};
 use crate::validate::{Batch, Each, Isolation, Options, Ties};
 
 pub(super) fn handler_section(attributes: &[Attribute], options: &Options) -> Attribute {
@@ -39,6 +41,30 @@ pub(super) fn batch_function(handler: &Ident, options: &Options, batch: &Batch) 
         text += " Later messages of the same entity do not run, and get a retryable error.";
     }
     parse_quote_spanned!(Span::mixed_site()=> #[doc = #text])
+}
+
+/// Makes rustdoc show a generated parameter such as `__pool` as `pool`. Returns statements that restore the real names.
+pub(super) fn rename_parameters(function: &mut Function) -> TokenStream {
+    let span = Span::mixed_site();
+    let mut statements = TokenStream::new();
+    // Another attribute macro would see both versions of the parameter.
+    if !function.attributes.iter().all(is_built_in) {
+        return statements;
+    }
+    let inputs = &mut function.signature.inputs;
+    for mut input in std::mem::take(inputs) {
+        if let FnArg::Typed(PatType { attrs, pat, ty, .. }) = &mut input
+            && let Pat::Verbatim(name) = &**pat
+            && let Some(shown @ ("pool" | "tx" | "messages")) = name.to_string().strip_prefix("__")
+        {
+            let shown = Ident::new(shown, span);
+            inputs.push(parse_quote_spanned!(span=> #(#attrs)* #[cfg(doc)] #shown: #ty));
+            attrs.push(parse_quote_spanned!(span.located_at(name.span())=> #[cfg(not(doc))]));
+            statements.extend(quote_spanned!(span=> #[cfg(doc)] let #name = #shown;));
+        }
+        inputs.push(input);
+    }
+    statements
 }
 
 fn section(options: &Options) -> String {

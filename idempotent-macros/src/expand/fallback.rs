@@ -4,7 +4,7 @@ use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens as _, quote_spanned};
 use syn::{ReturnType, parse_quote};
 
-use super::{batch, closure, signature};
+use super::{attributes, batch, closure, signature};
 use crate::syntax::{block, erase_impl_trait};
 use crate::validate::{Handler, Options};
 
@@ -28,9 +28,9 @@ pub(crate) fn fallback(handler: &Handler, options: &Options) -> TokenStream {
     let bindings = closure::bindings(handler, options);
     let statements = quote_spanned! {span=>
         #(#inner_attributes)*
-        let claim = ::core::unreachable!();
-        let transaction = ::core::unreachable!();
-        let outcomes = ::core::unreachable!();
+        let __claim = ::core::unreachable!();
+        let __transaction = ::core::unreachable!();
+        let __outcomes = ::core::unreachable!();
         #bind_claim
         #bindings
         let _ = async move {
@@ -41,6 +41,7 @@ pub(crate) fn fallback(handler: &Handler, options: &Options) -> TokenStream {
         };
         ::core::unreachable!()
     };
+    attributes::remove_claim_from_skip(&mut function.attributes, handler);
     function.signature = signature::rewrite(handler, options);
     function.body = block(statements, body.span());
 

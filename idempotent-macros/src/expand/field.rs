@@ -4,10 +4,28 @@ use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens as _, quote_spanned};
 
 use crate::parse::{Field, Step};
+use crate::runtime::Runtime;
 
 /// Returns a reference to the field's value, or to an `Option` of it if the field has an index.
 pub(super) fn reference(field: &Field) -> TokenStream {
     Access::new(field, &field.steps).into_reference()
+}
+
+/// Like [`reference()`], for a field that identifies a message or an entity. On a JSON value, `.to_string()` would give
+/// every message without an id the text `null`, so the runtime checks its result.
+pub(super) fn identifying_reference(field: &Field, runtime: &Runtime) -> TokenStream {
+    match field.steps.split_last() {
+        Some((Step::Call(method), steps)) if method == "to_string" => {
+            let mut access = Access::new(field, steps);
+            let receiver = access.value;
+            access.value = quote_spanned! {Span::mixed_site().located_at(field.span)=>
+                #runtime::__private::unless_missing_json(&#receiver, |__value| (*__value).#method())
+            };
+            access.is_member = false;
+            access.into_reference()
+        }
+        _ => reference(field),
+    }
 }
 
 /// A field expression under construction.

@@ -13,16 +13,18 @@ pub(super) fn expand(mut function: Function, handler: &Handler, options: &Option
     let span = Span::mixed_site();
     let runtime = &options.runtime;
     function.signature = signature::rewrite(handler, options);
+    attributes::remove_claim_from_skip(&mut function.attributes, handler);
+    let documented_names = docs::rename_parameters(&mut function);
     function.attributes.push(docs::handler_section(&function.attributes, options));
     if options.batch.is_some() {
         function.attributes.push(attributes::allow_dead_code());
     }
 
     let mut claim = claim::expression(options, Registration::Register { source_hash });
-    let mut parameters = quote_spanned!(span=> transaction);
+    let mut parameters = quote_spanned!(span=> __transaction);
     if let Some(Each { item, items, .. }) = &options.each {
         claim = quote_spanned!(span=> #runtime::__private::claims(&#items, |#item| #claim));
-        parameters.extend(quote_spanned!(span=> , outcomes));
+        parameters.extend(quote_spanned!(span=> , __outcomes));
     }
     let (inner_attributes, body) = function.split_body();
     let bind_claim = closure::bind_claim(handler);
@@ -30,7 +32,8 @@ pub(super) fn expand(mut function: Function, handler: &Handler, options: &Option
     let call = call_runtime(handler, options, &closure);
     let statements = quote_spanned! {span=>
         #(#inner_attributes)*
-        let claim = &#claim;
+        #documented_names
+        let __claim = &#claim;
         #bind_claim
         return #call;
     };
@@ -47,11 +50,11 @@ fn call_runtime(handler: &Handler, options: &Options, closure: &TokenStream) -> 
         Options { join: true, replay: true, .. } => quote_spanned!(span=> join_replay),
         Options { join: true, .. } => quote_spanned!(span=> join),
         Options { each: Some(_), .. } => {
-            let result = quote_spanned!(span=> #runtime::__private::process(#database, claim, #closure).await);
-            return quote_spanned!(span=> #runtime::__private::delivered_each(claim, #result));
+            let result = quote_spanned!(span=> #runtime::__private::process(#database, __claim, #closure).await);
+            return quote_spanned!(span=> #runtime::__private::delivered_each(__claim, #result));
         }
         Options { replay: true, .. } => quote_spanned!(span=> replay),
         _ => quote_spanned!(span=> deliver),
     };
-    quote_spanned!(span=> #runtime::#entry_point(#database, claim, #closure).await)
+    quote_spanned!(span=> #runtime::#entry_point(#database, __claim, #closure).await)
 }

@@ -1,4 +1,7 @@
 //! Generates the code. `tests/expand` in the repository shows the output for typical handlers.
+//!
+//! Generated variables have mixed-site hygiene, which hides them from the user's code. Their names also start with `__`,
+//! because hygiene does not stop a pattern from resolving to a constant, static or unit struct of the same name.
 
 mod attributes;
 mod batch;

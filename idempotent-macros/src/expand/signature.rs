@@ -1,7 +1,7 @@
 //! Generates the signature that callers see.
 
 use proc_macro2::{Ident, Span, TokenStream};
-use quote::{ToTokens as _, quote, quote_spanned};
+use quote::{ToTokens as _, format_ident, quote, quote_spanned};
 use syn::spanned::Spanned as _;
 use syn::{FnArg, GenericParam, Lifetime, Pat, ReturnType, Signature, Token, Type};
 
@@ -55,7 +55,9 @@ pub(super) fn database_name(handler: &Handler, options: &Options) -> Option<Iden
             name.set_span(span);
             name
         }
-        _ => Ident::new("pool", span),
+        _ if is_mentioned("pool") => Ident::new("pool", span),
+        _ if options.join => Ident::new("__tx", span),
+        _ => Ident::new("__pool", span),
     })
 }
 
@@ -84,8 +86,8 @@ fn wrap_result(result: &Type, options: &Options) -> Type {
         *value = Type::Verbatim(quote_spanned!(span=> #runtime::#wrapper<#value>));
         return output;
     }
-    let result = quote_spanned!(span=> <#result as #runtime::__private::HandlerResult>);
-    Type::Verbatim(quote_spanned!(span=> ::core::result::Result<#runtime::#wrapper<#result::Ok>, #result::Err>))
+    let alias = format_ident!("With{wrapper}", span = span);
+    Type::Verbatim(quote_spanned!(span=> #runtime::__private::#alias<#result>))
 }
 
 /// Removes the lifetime parameters that only the transaction and the claim used.

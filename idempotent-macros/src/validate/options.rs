@@ -100,6 +100,16 @@ impl Options {
             let message = format!("`key` must use `{item}`, or every item after the first would be a duplicate");
             errors.report(arguments.value("key"), message);
         }
+        // One of the two is enough: offsets share an entity, and the entities of a snapshot share a number.
+        if let Some(Sequence { entity, number, ties: Ties::Skip }) = &self.sequence
+            && !entity.uses(item)
+            && number.root != *item
+        {
+            let message = format!(
+                "`sequence` must use `{item}` in `entity` or `number`, or every item after the first would be stale"
+            );
+            errors.report(arguments.name("sequence"), message);
+        }
     }
 }
 
@@ -152,7 +162,14 @@ impl Values<'_> {
         let default = LitStr::new(&format!("{package}.{}", function.unraw()), function.span());
         let literal = self.arguments.value("consumer").unwrap_or(&default);
         let consumer = literal.value();
-        if !(1..=128).contains(&consumer.len()) || !consumer.bytes().all(|byte| byte.is_ascii_graphic()) {
+        let mut variables = handler.variables.iter().chain(self.variables.iter().flatten());
+        if let Some(placeholder) = variables.find_map(|variable| find_placeholder(&consumer, variable)) {
+            let message = format!(
+                "`consumer` is a fixed name, so `{placeholder}` would not be filled in; to process a message once for \
+                 each value, use `sender = {placeholder:?}`"
+            );
+            self.errors.report(literal, message);
+        } else if !(1..=128).contains(&consumer.len()) || !consumer.bytes().all(|byte| byte.is_ascii_graphic()) {
             let message = format!(
                 "the consumer name `{consumer}` must be 1 to 128 visible ASCII characters, as in `consumer = \
                  \"billing.grant-credit\"`"
@@ -161,6 +178,16 @@ impl Values<'_> {
         }
         consumer
     }
+}
+
+/// Finds braces that start with `variable`, such as `{self.group}` or `{group:?}`. Other braces are ordinary text.
+fn find_placeholder(text: &str, variable: &Ident) -> Option<String> {
+    text.replace("{{", "").split('{').skip(1).find_map(|after_brace| {
+        let (content, _) = after_brace.split_once('}')?;
+        let root = content.split(['.', '[', ':']).next()?;
+        let root = root.trim_start_matches(['&', '*']).trim_start_matches("r#");
+        (variable.unraw() == root).then(|| format!("{{{content}}}"))
+    })
 }
 
 fn parse_ties(literal: &LitStr) -> syn::Result<Ties> {

@@ -1,9 +1,9 @@
 //! `#[derive(KeyPart)]` for newtypes and enums without fields.
 
-use proc_macro2::{Span, TokenStream};
+use proc_macro2::{Ident, Span, TokenStream};
 use quote::quote_spanned;
 use syn::spanned::Spanned as _;
-use syn::{Attribute, Data, DataEnum, DeriveInput, LitStr, parse_quote_spanned};
+use syn::{Attribute, Data, DataEnum, DeriveInput, Fields, LitStr, parse_quote_spanned};
 
 use crate::errors::Errors;
 use crate::runtime::Runtime;
@@ -17,18 +17,16 @@ pub(crate) fn derive(input: TokenStream) -> TokenStream {
     let span = Span::mixed_site();
     let mut errors = Errors::default();
     let runtime = runtime(&input.attrs, &mut errors);
+    let mut forward_part = None;
     let text = match &input.data {
         Data::Struct(data) if data.fields.len() == 1 => {
-            let fields = data.fields.members().zip(&data.fields);
-            let text = fields.map(|(member, field)| {
-                for attribute in key_part_attributes(&field.attrs) {
-                    errors.report(attribute, "`#[key_part]` is not allowed on a field");
-                }
-                let span = span.located_at(field.ty.span());
-                let runtime = runtime.located_at(span);
-                quote_spanned!(span=> #runtime::KeyPart::key_part(&self.#member))
-            });
-            text.collect()
+            for attribute in data.fields.iter().flat_map(|field| key_part_attributes(&field.attrs)) {
+                errors.report(attribute, "`#[key_part]` is not allowed on a field");
+            }
+            // Tuples, bytes and JSON values have content that their text alone does not capture.
+            let part = call_on_field("__part", &data.fields, &runtime);
+            forward_part = Some(quote_spanned!(span=> fn __part(&self) -> #runtime::__private::Part<'_> { #part }));
+            call_on_field("key_part", &data.fields, &runtime)
         }
         Data::Enum(data) => {
             let arms = match_arms(data, &mut errors);
@@ -63,8 +61,19 @@ pub(crate) fn derive(input: TokenStream) -> TokenStream {
             fn key_part(&self) -> ::core::option::Option<#runtime::__private::Cow<'_, ::core::primitive::str>> {
                 #text
             }
+            #forward_part
         }
     }
+}
+
+/// Calls a `KeyPart` method on the only field. An error points at the field's type.
+fn call_on_field(method: &str, fields: &Fields, runtime: &Runtime) -> TokenStream {
+    let member = fields.members().next();
+    let ty = fields.iter().next().map(|field| &field.ty);
+    let span = Span::mixed_site().located_at(ty.span());
+    let runtime = runtime.located_at(span);
+    let method = Ident::new(method, span);
+    quote_spanned!(span=> #runtime::KeyPart::#method(&self.#member))
 }
 
 fn key_part_attributes(attributes: &[Attribute]) -> impl Iterator<Item = &Attribute> {

@@ -1,6 +1,5 @@
 //! The list of a program's handlers, collected at link time.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::LazyLock;
@@ -8,7 +7,7 @@ use std::time::Duration;
 
 use crate::claim::Claim;
 use crate::error::Error;
-use crate::key::KeyPart;
+use crate::key::{FingerprintPart, KeyPart};
 
 /// The options of an `#[idempotent]` handler. Templates are as written, and empty if the option is absent.
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,6 +24,8 @@ pub struct Handler {
     pub entity: &'static str,
     /// The fingerprint template.
     pub fingerprint: &'static str,
+    /// The parameter names in order, which keep fingerprints comparable after a rename.
+    pub parameters: &'static [&'static str],
     /// The remaining options, as the catalog displays them.
     pub options: &'static str,
 }
@@ -37,21 +38,19 @@ impl Handler {
         key: &[&dyn KeyPart],
         sender: &[&dyn KeyPart],
         entity: &[&dyn KeyPart],
-        fingerprint: &[&dyn KeyPart],
+        fingerprint: &[&dyn FingerprintPart],
     ) -> Claim {
-        fn texts<'p>(parts: &'p [&'p dyn KeyPart]) -> Vec<Option<Cow<'p, str>>> {
-            parts.iter().map(KeyPart::key_part).collect()
-        }
         let mut claim = Claim::without_key(self.consumer).retention(Duration::from_secs(self.retention));
-        claim = claim.with_key(self.key, &texts(key)).with_sender(self.sender, &texts(sender));
+        claim = claim.fill_key(self.key, key).fill_sender(self.sender, sender);
+        // Only a constant sender is safe to use as a metric label.
         if sender.is_empty() {
             claim.label = self.sender;
         }
         if !self.entity.is_empty() {
-            claim = claim.with_entity(self.entity, &texts(entity));
+            claim = claim.fill_entity(self.entity, entity);
         }
         if !self.fingerprint.is_empty() {
-            claim = claim.with_fingerprint(self.fingerprint, &texts(fingerprint));
+            claim = claim.fill_fingerprint(self.fingerprint, fingerprint, self.parameters);
         }
         claim
     }

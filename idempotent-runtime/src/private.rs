@@ -20,6 +20,7 @@ pub use crate::catalog::{Handler, IDEMPOTENT_RUNTIME_HANDLERS, Registration};
 use crate::claim::Claim;
 use crate::database::Database;
 use crate::key::KeyPart;
+pub use crate::key::{FingerprintPart, Part};
 use crate::outcome::{Batch, Outcome};
 pub use crate::telemetry::delivered_each;
 pub use crate::timestamp::Number;

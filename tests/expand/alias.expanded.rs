@@ -11,7 +11,8 @@ async fn capture(
     let __claim = &::idempotent_runtime::__private::register!(
         ::idempotent_runtime::__private::Handler { consumer : "shop.capture", key :
         "{payment.id}", sender : "{payment.provider}", retention : 604800, entity : "",
-        fingerprint : "", options : "", }, 300714677543533689u64
+        fingerprint : "", parameters : & ["payment"], options : "", },
+        300714677543533689u64
     )
         .claim(&[&payment.id], &[&payment.provider], &[], &[]);
     let claim: &Claim = { __claim };

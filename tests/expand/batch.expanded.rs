@@ -12,7 +12,7 @@ async fn grant_credit(
     let __claim = &::idempotent_runtime::__private::register!(
         ::idempotent_runtime::__private::Handler { consumer : "shop.grant_credit", key :
         "{event.id}", sender : "", retention : 604800, entity : "", fingerprint : "",
-        options :
+        parameters : & ["event"], options :
         "isolation = \"serializable\", batch(name = \"grant_credits\", over = \"event\")",
         }, 9152109277857208135u64
     )
@@ -64,6 +64,7 @@ async fn grant_credits(
                 retention: 604800,
                 entity: "",
                 fingerprint: "",
+                parameters: &["event"],
                 options: "isolation = \"serializable\", batch(name = \"grant_credits\", over = \"event\")",
             }
                 .claim(&[&event.id], &[], &[], &[])

@@ -14,7 +14,8 @@ async fn import<DB: Database>(
             ::idempotent_runtime::__private::register!(
                 ::idempotent_runtime::__private::Handler { consumer : "shop.import", key
                 : "{event.id}", sender : "", retention : 604800, entity : "", fingerprint
-                : "", options : "each = \"event in events\"", }, 2174927725445646827u64
+                : "", parameters : & ["events"], options : "each = \"event in events\"",
+                }, 2174927725445646827u64
             )
                 .claim(&[&event.id], &[], &[], &[])
         },

@@ -12,7 +12,7 @@ pub async fn grant_credit(
     let __claim = &::idempotent_runtime::__private::register!(
         ::idempotent_runtime::__private::Handler { consumer : "shop.grant_credit", key :
         "{event.id}", sender : "", retention : 604800, entity : "", fingerprint : "",
-        options : "", }, 3078223078175627344u64
+        parameters : & ["event"], options : "", }, 3078223078175627344u64
     )
         .claim(&[&event.id], &[], &[], &[]);
     return ::idempotent_runtime::deliver(

@@ -6,7 +6,8 @@ async fn record(
     let __claim = &::idempotent_runtime::__private::register!(
         ::idempotent_runtime::__private::Handler { consumer : "shop.record", key :
         "{event[\"data\"][\"id\"]}", sender : "", retention : 604800, entity : "",
-        fingerprint : "", options : "wait = \"2s\", join", }, 6248752422169318780u64
+        fingerprint : "", parameters : & ["event"], options : "wait = \"2s\", join", },
+        6248752422169318780u64
     )
         .claim(
             &[

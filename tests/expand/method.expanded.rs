@@ -12,7 +12,8 @@ async fn ship(
     let __claim = &::idempotent_runtime::__private::register!(
         ::idempotent_runtime::__private::Handler { consumer : "shop.ship", key :
         "{self.region}:{order.id}", sender : "", retention : 2592000, entity : "",
-        fingerprint : "", options : "", }, 8898434360688487989u64
+        fingerprint : "", parameters : & ["order"], options : "", },
+        8898434360688487989u64
     )
         .claim(&[&self.region, &order.id], &[], &[], &[]);
     return ::idempotent_runtime::deliver(

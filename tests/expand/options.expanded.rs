@@ -11,7 +11,7 @@ async fn transfer(
     let __claim = &::idempotent_runtime::__private::register!(
         ::idempotent_runtime::__private::Handler { consumer : "shop.transfer", key :
         "{cmd.id}", sender : "", retention : 604800, entity : "{cmd.account}",
-        fingerprint : "{cmd.account}/{cmd.cents}", options :
+        fingerprint : "{cmd.account}/{cmd.cents}", parameters : & ["cmd"], options :
         "occurred_at = \"cmd.created\", number = \"cmd.version\", replay", },
         7213267117660664185u64
     )

@@ -26,7 +26,7 @@ pub(super) fn expand(mut function: Function, handler: &Handler, options: &Option
 
     let runtime = &options.runtime;
     let message = &batch.message;
-    let claim = claim::expression(options, Registration::Skip);
+    let claim = claim::expression(handler, options, Registration::Skip);
     let mut claims =
         quote_spanned!(span=> let __claims = #runtime::__private::batch_claims(__messages, |#message| #claim););
     let mut bindings = bind_message(handler, batch);

@@ -2,10 +2,11 @@
 
 use proc_macro2::{Literal, Span, TokenStream};
 use quote::quote_spanned;
+use syn::ext::IdentExt as _;
 
 use super::field;
 use crate::parse::{Field, Template};
-use crate::validate::{Isolation, Options, Ties};
+use crate::validate::{Handler, Isolation, Options, Ties};
 
 /// Whether the expression also adds the handler to the catalog. A handler's batch function must not add it again.
 #[derive(Clone, Copy)]
@@ -14,16 +15,16 @@ pub(super) enum Registration {
     Skip,
 }
 
-pub(super) fn expression(options: &Options, registration: Registration) -> TokenStream {
+pub(super) fn expression(handler: &Handler, options: &Options, registration: Registration) -> TokenStream {
     let span = Span::mixed_site();
     let runtime = &options.runtime;
-    let handler = handler(options, registration);
+    let description = description(handler, options, registration);
     let key = fields(options.key.as_ref()).map(|field| field::identifying_reference(field, runtime));
     let sender = fields(options.sender.as_ref()).map(field::reference);
     let entity = fields(entity(options)).map(|field| field::identifying_reference(field, runtime));
     let fingerprint = fields(options.fingerprint.as_ref()).map(field::reference);
     let mut claim = quote_spanned! {span=>
-        #handler.claim(&[#(#key),*], &[#(#sender),*], &[#(#entity),*], &[#(#fingerprint),*])
+        #description.claim(&[#(#key),*], &[#(#sender),*], &[#(#entity),*], &[#(#fingerprint),*])
     };
     if let Some(occurred_at) = &options.occurred_at {
         let occurred_at = field::reference(occurred_at);
@@ -52,15 +53,17 @@ pub(super) fn expression(options: &Options, registration: Registration) -> Token
 }
 
 /// Generates the runtime's static description of the handler.
-fn handler(options: &Options, registration: Registration) -> TokenStream {
+fn description(handler: &Handler, options: &Options, registration: Registration) -> TokenStream {
     let Options { runtime, consumer, catalog_text, .. } = options;
     let key = source(options.key.as_ref());
     let sender = source(options.sender.as_ref());
     let entity = source(entity(options));
     let fingerprint = source(options.fingerprint.as_ref());
+    // Stored fingerprints depend on the positions in this list.
+    let parameters = handler.variables.iter().map(|name| name.unraw().to_string()).filter(|name| name != "self");
     let retention = Literal::u64_unsuffixed(options.retention.seconds());
     let span = Span::mixed_site();
-    let handler = quote_spanned! {span=>
+    let description = quote_spanned! {span=>
         #runtime::__private::Handler {
             consumer: #consumer,
             key: #key,
@@ -68,14 +71,15 @@ fn handler(options: &Options, registration: Registration) -> TokenStream {
             retention: #retention,
             entity: #entity,
             fingerprint: #fingerprint,
+            parameters: &[#(#parameters),*],
             options: #catalog_text,
         }
     };
     match registration {
         Registration::Register { source_hash } => {
-            quote_spanned!(span=> #runtime::__private::register!(#handler, #source_hash))
+            quote_spanned!(span=> #runtime::__private::register!(#description, #source_hash))
         }
-        Registration::Skip => handler,
+        Registration::Skip => description,
     }
 }
 

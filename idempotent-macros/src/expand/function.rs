@@ -20,7 +20,7 @@ pub(super) fn expand(mut function: Function, handler: &Handler, options: &Option
         function.attributes.push(attributes::allow_dead_code());
     }
 
-    let mut claim = claim::expression(options, Registration::Register { source_hash });
+    let mut claim = claim::expression(handler, options, Registration::Register { source_hash });
     let mut parameters = quote_spanned!(span=> __transaction);
     if let Some(Each { item, items, .. }) = &options.each {
         claim = quote_spanned!(span=> #runtime::__private::claims(&#items, |#item| #claim));

@@ -1,112 +1,90 @@
-//! Messages that arrive twice, and a consumer that is killed in the middle: `cargo run -p quickstart`.
+//! Delivers messages, some of them twice, to a consumer that is killed repeatedly: `cargo run -p quickstart`.
 //!
-//! With a file of JSON lines, it delivers those by their `delivery`: `cargo run -p quickstart -- FILE`.
+//! The handler is in `consumer.rs`. The other files simulate a broker.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+mod broker;
+mod consumer;
+mod input;
 
-use idempotent_runtime::idempotent;
-use sqlx::{SqlitePool, SqliteTransaction};
+use std::path::Path;
+use std::process::ExitCode;
 
-#[derive(serde::Deserialize)]
-struct Message {
-    delivery: String,
-}
+use sqlx::SqlitePool;
 
-/// Ships a parcel.
-#[idempotent(key = "{message.delivery}")]
-async fn ship(tx: &mut SqliteTransaction<'_>, message: &Message) -> sqlx::Result<()> {
-    sqlx::query("INSERT INTO parcels VALUES (?)").bind(&message.delivery).execute(&mut **tx).await?;
-    Ok(())
-}
+use crate::consumer::Message;
 
-/// The consumer, a process of its own: takes a message a line, and acknowledges each with a line.
+const USAGE: &str = r#"Usage: quickstart [FILE]
+
+Delivers messages to a consumer that is killed repeatedly, and checks that each
+message has one effect. Uses a temporary SQLite database.
+
+Arguments:
+  [FILE]  One JSON object per line, such as {"delivery": "order-1"}. Lines with
+          the same "delivery" are duplicates. Default: 100 sample messages.
+
+Options:
+  -h, --help  Print this help"#;
+
 #[tokio::main]
-async fn consume(database: &str) -> anyhow::Result<()> {
-    let pool = SqlitePool::connect(database).await?;
-    idempotent_runtime::migrate(&pool).await?;
-    sqlx::raw_sql(
-        "CREATE TABLE IF NOT EXISTS deliveries (id TEXT NOT NULL, outcome TEXT);
-         CREATE TABLE IF NOT EXISTS parcels (id TEXT NOT NULL)",
-    )
-    .execute(&pool)
-    .await?;
-    for line in std::io::stdin().lines() {
-        let message = serde_json::from_str::<Message>(&line?)?;
-        let log = sqlx::query("INSERT INTO deliveries (id) VALUES (?)").bind(&message.delivery).execute(&pool).await?;
-
-        let outcome = ship(&pool, &message).await?;
-
-        let log = sqlx::query("UPDATE deliveries SET outcome = ? WHERE rowid = ?")
-            .bind(outcome.as_str())
-            .bind(log.last_insert_rowid());
-        log.execute(&pool).await?;
-        println!("acknowledged");
-    }
-    Ok(())
-}
-
-/// The broker: delivers each message until it is acknowledged, and kills the consumer now and then.
-fn deliver(database: &str, messages: &[String]) -> anyhow::Result<u64> {
-    let start = || -> anyhow::Result<Child> {
-        let mut consumer = Command::new(std::env::current_exe()?);
-        Ok(consumer.args(["consume", database]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?)
-    };
-    let (mut consumer, mut kills) = (start()?, 0);
-    for (number, message) in messages.iter().enumerate() {
-        for attempt in 0.. {
-            let (Some(input), Some(output)) = (&mut consumer.stdin, &mut consumer.stdout) else { continue };
-            writeln!(input, "{message}")?;
-            if number % 10 == 5 && attempt == 0 {
-                // Sometimes before the commit, sometimes between the commit and the acknowledgement.
-                std::thread::sleep(Duration::from_millis(3 * kills));
-                consumer.kill()?;
-                consumer.wait()?;
-                (consumer, kills) = (start()?, kills + 1);
-            } else {
-                BufReader::new(output).read_line(&mut String::new())?;
-                break;
-            }
+async fn main() -> ExitCode {
+    match run_command().await {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("error: {error:#}");
+            ExitCode::FAILURE
         }
     }
-    drop(consumer.stdin.take());
-    consumer.wait()?;
-    Ok(kills)
 }
 
-#[tokio::main]
-async fn count(database: &str) -> sqlx::Result<(i64, i64, i64, i64)> {
-    sqlx::query_as(
-        "SELECT count(*), count(DISTINCT id), count(*) FILTER (WHERE outcome = 'duplicate'), (SELECT count(*) FROM parcels)
-         FROM deliveries",
-    )
-    .fetch_one(&SqlitePool::connect(database).await?)
-    .await
-}
-
-fn main() -> anyhow::Result<()> {
-    let arguments = std::env::args().skip(1).collect::<Vec<_>>();
-    if let [command, database] = &*arguments
-        && command == "consume"
-    {
-        return consume(database);
+async fn run_command() -> anyhow::Result<()> {
+    let arguments = std::env::args_os().skip(1).collect::<Vec<_>>();
+    if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
+        println!("{USAGE}");
+        return Ok(());
     }
-    let messages = match &*arguments {
-        [file] => std::fs::read_to_string(file)?.lines().map(str::to_owned).collect(),
-        // A hundred messages, of which every third comes twice.
-        _ => (0..100)
-            .flat_map(|number| vec![format!(r#"{{"delivery":"order-{number}"}}"#); 1 + usize::from(number % 3 == 0)])
-            .collect::<Vec<_>>(),
-    };
+    match arguments.as_slice() {
+        [] => run(sample_messages()).await,
+        [option, ..] if option.to_string_lossy().starts_with('-') && !Path::new(option).exists() => {
+            anyhow::bail!("unknown option {}\n\n{USAGE}", option.display())
+        }
+        [file] => run(input::read_messages(Path::new(file))?).await,
+        // The broker starts the consumer as a child process.
+        [command, database] if command == "consume" => consumer::run(&database.to_string_lossy()).await,
+        _ => anyhow::bail!("expected at most one file\n\n{USAGE}"),
+    }
+}
+
+/// Returns a hundred messages, with every third one repeated.
+fn sample_messages() -> Vec<Message> {
+    let mut messages = Vec::new();
+    for number in 0..100 {
+        let message = Message { delivery: format!("order-{number}") };
+        if number % 3 == 0 {
+            messages.push(message.clone());
+        }
+        messages.push(message);
+    }
+    messages
+}
+
+/// Delivers the messages, and reports what the consumer's database contains afterwards.
+async fn run(messages: Vec<Message>) -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     let database = format!("sqlite:{}?mode=rwc", folder.path().join("quickstart.db").display());
+    let kills = tokio::task::block_in_place(|| broker::deliver(&database, &messages))?;
 
-    let kills = deliver(&database, &messages)?;
-    let (deliveries, distinct, duplicates, effects) = count(&database)?;
-    println!("{deliveries} deliveries of {distinct} distinct messages, to a consumer that was killed {kills} times:");
+    let (deliveries, distinct, duplicates, effects): (i64, i64, i64, i64) = sqlx::query_as(
+        "SELECT count(*),
+                count(DISTINCT id),
+                count(*) FILTER (WHERE outcome = 'duplicate'),
+                (SELECT count(*) FROM parcels)
+         FROM deliveries",
+    )
+    .fetch_one(&SqlitePool::connect(&database).await?)
+    .await?;
     let cut_off = deliveries - duplicates - effects;
+    println!("{deliveries} deliveries of {distinct} distinct messages, to a consumer that was killed {kills} times:");
     println!("{duplicates} duplicates skipped, {cut_off} deliveries cut off, {effects} effects");
-    anyhow::ensure!(effects == distinct, "each message has one effect");
+    anyhow::ensure!(effects == distinct, "expected {distinct} effects, found {effects}");
     Ok(())
 }

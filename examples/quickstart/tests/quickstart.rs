@@ -1,0 +1,109 @@
+//! Runs the command on its sample messages, on files in many encodings, and on bad input.
+
+use std::process::{Command, Output};
+
+/// Three deliveries of two messages, whose ids differ only in an accent.
+const LINES: &str = "{\"delivery\":\"café\"}\n{\"delivery\":\"cafè\"}\n{\"delivery\":\"caf\\u00e9\"}\n";
+
+fn run(arguments: &[&str]) -> Output {
+    Command::new(env!("CARGO_BIN_EXE_quickstart")).args(arguments).output().unwrap()
+}
+
+fn run_on_file(content: &[u8]) -> Output {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("messages.jsonl");
+    std::fs::write(&path, content).unwrap();
+    run(&[path.to_str().unwrap()])
+}
+
+#[track_caller]
+fn success(output: Output) -> String {
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[track_caller]
+fn assert_fails(output: &Output, expected: &str) {
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert!(output.stdout.is_empty(), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains(expected), "expected {expected:?} in {output:?}");
+}
+
+fn utf16(text: &str, to_bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+    text.encode_utf16().flat_map(to_bytes).collect()
+}
+
+#[test]
+fn each_sample_message_has_one_effect() {
+    let report = success(run(&[]));
+    print!("{report}");
+    assert!(report.contains("of 100 distinct messages, to a consumer that was killed 13 times"));
+    assert!(report.ends_with(", 100 effects\n"));
+}
+
+#[test]
+fn encodings_and_line_endings_give_the_same_result() {
+    let with_bom = format!("\u{feff}{LINES}");
+    let files: &[(&str, Vec<u8>)] = &[
+        ("UTF-8", LINES.into()),
+        ("byte order mark", with_bom.clone().into()),
+        ("concatenated files", with_bom.replace('\n', "\n\u{feff}").into()),
+        ("CRLF", LINES.replace('\n', "\r\n").into()),
+        ("CR", LINES.replace('\n', "\r").into()),
+        ("no final newline", LINES.trim_end().into()),
+        ("blank lines", format!("\n{}", LINES.replace('\n', " \n\n \t\u{a0}\n")).into()),
+        ("DOS end of file", format!("{LINES}\u{1a}").into()),
+        ("UTF-16LE", utf16(&with_bom.replace('\n', "\r\n"), u16::to_le_bytes)),
+        ("UTF-16BE", utf16(&with_bom, u16::to_be_bytes)),
+        ("unmarked UTF-16LE", utf16(LINES, u16::to_le_bytes)),
+        ("unmarked UTF-16BE", utf16(LINES, u16::to_be_bytes)),
+        ("Windows-1252", LINES.chars().map(|c| u8::try_from(c).unwrap()).collect()),
+    ];
+    for (name, content) in files {
+        let report = success(run_on_file(content));
+        assert!(report.starts_with("3 deliveries of 2 distinct messages"), "{name}: {report}");
+        assert!(report.ends_with(", 2 effects\n"), "{name}: {report}");
+    }
+}
+
+#[test]
+fn an_empty_file_has_no_effects() {
+    assert!(success(run_on_file(b"")).ends_with(", 0 effects\n"));
+}
+
+#[test]
+fn a_bad_line_is_reported_with_its_file_and_number() {
+    let lines: &[(&[u8], &str)] = &[
+        (b"order-1", "each line must be a JSON object"),
+        (br#"["order-1"]"#, "each line must be a JSON object"),
+        (br#"{"delivery":"order"#, "EOF while parsing a string at column 18"),
+        (br#"{"id":"order-1"}"#, "missing field `delivery`"),
+        (br#"{"delivery":null}"#, "invalid type: null"),
+        (br#"{"delivery":" "}"#, "`delivery` is blank"),
+        (br#"{"delivery":"a"}{"delivery":"b"}"#, "trailing characters"),
+        (b"{\"delivery\":\"caf\xE9\"}", "invalid UTF-8"),
+    ];
+    for (line, reason) in lines {
+        for ending in ["\n", "\r\n", "\r"] {
+            let content = [LINES.replace('\n', ending).as_bytes(), ending.as_bytes(), line].concat();
+            assert_fails(&run_on_file(&content), &format!("messages.jsonl:5: {reason}"));
+        }
+    }
+}
+
+#[test]
+fn an_undecodable_file_is_reported() {
+    let mut truncated = utf16(LINES, u16::to_le_bytes);
+    truncated.pop();
+    assert_fails(&run_on_file(&truncated), "messages.jsonl:3: invalid UTF-16LE");
+    assert_fails(&run_on_file(b"\xFF\xFE\0\0{\0\0\0"), "UTF-32 is not supported");
+}
+
+#[test]
+fn help_and_bad_arguments() {
+    assert!(success(run(&["--help"])).starts_with("Usage: quickstart [FILE]"));
+    assert!(success(run(&["-h"])).starts_with("Usage: quickstart [FILE]"));
+    assert_fails(&run(&["--fast"]), "unknown option --fast");
+    assert_fails(&run(&["a", "b"]), "at most one file");
+    assert_fails(&run(&["missing.jsonl"]), "cannot read missing.jsonl");
+}

@@ -1,3 +1,4 @@
+# Prefix each `runbook_url`, and the link in dashboard.json, with the URL of your copy of the repository.
 groups:
   - name: idempotent
     rules:
@@ -9,9 +10,8 @@ groups:
         annotations:
           summary: "{{ $labels.consumer }}: {{ $value | humanizePercentage }} of the deliveries fail"
           description: >-
-            A failed delivery leaves nothing behind. Find its error in the service's log, remove the cause, and deliver again
-            what the sender does not.
-          runbook_url: https://docs.rs/idempotent-runtime/latest/idempotent_runtime/guide/operating/#a-dead-letter-has-to-run-again
+            Find the error in the service's log and fix its cause, then redrive the dead letters.
+          runbook_url: idempotent-runtime/src/guide/operating.md#a-dead-letter-has-to-run-again
 
       - alert: DuplicatesRise
         expr: |
@@ -21,9 +21,9 @@ groups:
         annotations:
           summary: "{{ $labels.consumer }}: {{ $value | humanizePercentage }} of the deliveries are duplicates"
           description: >-
-            Look for "message skipped" in the service's log. If one key comes again and again, its acknowledgement is lost
+            Look for "message skipped" in the service's log. If one key keeps repeating, its acknowledgement is lost
             or late.
-          runbook_url: https://docs.rs/idempotent-runtime/latest/idempotent_runtime/guide/operating/#duplicates-rise
+          runbook_url: idempotent-runtime/src/guide/operating.md#duplicates-rise
 
       - alert: ConsumerSilent
         expr: |
@@ -31,11 +31,11 @@ groups:
             unless sum by (consumer) (increase(idempotent_messages_total[30m])) > 0
         for: 10m
         annotations:
-          summary: "{{ $labels.consumer }}: no message for half an hour, and {{ $value | humanize }} a week ago"
+          summary: "{{ $labels.consumer }}: no messages in 30 minutes, down from {{ $value | humanize }} a week ago"
           description: >-
-            See whether the service runs and whether its sender sends. If both do, a release may have renamed the handler.
-            Then copy its claims, since redeliveries run again.
-          runbook_url: https://docs.rs/idempotent-runtime/latest/idempotent_runtime/guide/operating/#a-handler-was-renamed
+            Check that the service and its producer are running. If they are, a release may have renamed the handler.
+            In that case, copy its claims to the new name, or redelivered messages will be processed again.
+          runbook_url: idempotent-runtime/src/guide/operating.md#a-handler-was-renamed
 
       - alert: NobodyPurges
         expr: |
@@ -43,7 +43,7 @@ groups:
             unless sum by (job) (increase(idempotent_purges_total[1d])) > 0
         for: 1h
         annotations:
-          summary: "{{ $labels.job }}: no claim was purged for a day"
+          summary: "{{ $labels.job }}: no purge has run for a day"
           description: >-
             Look for "cannot purge" in the service's log. If it is not there, nothing calls `purge_every`.
-          runbook_url: https://docs.rs/idempotent-runtime/latest/idempotent_runtime/guide/operating/#claims-grow
+          runbook_url: idempotent-runtime/src/guide/operating.md#claims-grow

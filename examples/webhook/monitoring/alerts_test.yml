@@ -2,21 +2,21 @@
 rule_files: [alerts.yml]
 evaluation_interval: 5m
 tests:
-  - name: A tenth may fail, and half may be duplicates
+  - name: Alerts fire above 10% failures and 50% duplicates
     interval: 1m
     input_series:
-      - { series: 'idempotent_messages_total{consumer="well", outcome="processed"}', values: 0+60x60 }
-      - { series: 'idempotent_messages_total{consumer="well", outcome="failed"}', values: 0+5x60 }
-      - { series: 'idempotent_messages_total{consumer="well", outcome="duplicate"}', values: 0+40x60 }
-      - { series: 'idempotent_messages_total{consumer="ill", outcome="processed"}', values: 0+10x60 }
-      - { series: 'idempotent_messages_total{consumer="ill", outcome="failed"}', values: 0+20x60 }
-      - { series: 'idempotent_messages_total{consumer="ill", outcome="replayed"}', values: 0+70x60 }
+      - { series: 'idempotent_messages_total{consumer="healthy", outcome="processed"}', values: 0+60x60 }
+      - { series: 'idempotent_messages_total{consumer="healthy", outcome="failed"}', values: 0+5x60 }
+      - { series: 'idempotent_messages_total{consumer="healthy", outcome="duplicate"}', values: 0+40x60 }
+      - { series: 'idempotent_messages_total{consumer="faulty", outcome="processed"}', values: 0+10x60 }
+      - { series: 'idempotent_messages_total{consumer="faulty", outcome="failed"}', values: 0+20x60 }
+      - { series: 'idempotent_messages_total{consumer="faulty", outcome="replayed"}', values: 0+70x60 }
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 30m
         exp_samples:
-          - { labels: 'ALERTS{alertname="MessagesFail", alertstate="firing", consumer="ill"}', value: 1 }
-          - { labels: 'ALERTS{alertname="DuplicatesRise", alertstate="firing", consumer="ill"}', value: 1 }
+          - { labels: 'ALERTS{alertname="MessagesFail", alertstate="firing", consumer="faulty"}', value: 1 }
+          - { labels: 'ALERTS{alertname="DuplicatesRise", alertstate="firing", consumer="faulty"}', value: 1 }
 
   - name: A handler was renamed after a week
     interval: 5m
@@ -34,11 +34,11 @@ tests:
   - name: One service purges, and one does not
     interval: 5m
     input_series:
-      - { series: 'idempotent_messages_total{job="well"}', values: 0+5x60 }
-      - { series: 'idempotent_purges_total{job="well"}', values: 0+1x60 }
-      - { series: 'idempotent_messages_total{job="ill"}', values: 0+5x60 }
+      - { series: 'idempotent_messages_total{job="healthy"}', values: 0+5x60 }
+      - { series: 'idempotent_purges_total{job="healthy"}', values: 0+1x60 }
+      - { series: 'idempotent_messages_total{job="faulty"}', values: 0+5x60 }
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 3h
         exp_samples:
-          - { labels: 'ALERTS{alertname="NobodyPurges", alertstate="firing", job="ill"}', value: 1 }
+          - { labels: 'ALERTS{alertname="NobodyPurges", alertstate="firing", job="faulty"}', value: 1 }

@@ -1,0 +1,34 @@
+//! The application's work: counting events per user.
+
+use idempotent_runtime::{dead_letter, idempotent};
+use serde::Deserialize;
+use sqlx::PgTransaction;
+
+pub(crate) struct Delivery {
+    pub(crate) id: String,
+    /// The event, as JSON.
+    pub(crate) payload: String,
+}
+
+#[derive(Deserialize)]
+struct Event {
+    /// Absent from events that no user caused, such as security advisories.
+    sender: Option<User>,
+}
+
+#[derive(Deserialize)]
+struct User {
+    login: Option<String>,
+}
+
+/// Counts an event for the user who caused it, if any.
+#[idempotent(key = "{delivery.id}", sender = "github")]
+pub(crate) async fn count_event(tx: &mut PgTransaction<'_>, delivery: &Delivery) -> sqlx::Result<()> {
+    let event = serde_json::from_str::<Event>(&delivery.payload).map_err(dead_letter)?;
+    let Some(login) = event.sender.and_then(|user| user.login) else { return Ok(()) };
+    sqlx::query("INSERT INTO activity VALUES ($1, 1) ON CONFLICT (login) DO UPDATE SET events = activity.events + 1")
+        .bind(login)
+        .execute(&mut **tx)
+        .await?;
+    Ok(())
+}

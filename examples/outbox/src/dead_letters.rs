@@ -1,0 +1,41 @@
+//! Keeps failed messages under `dead.{subject}`, and moves them back on request.
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use async_nats::jetstream::consumer::pull;
+use futures_util::TryStreamExt as _;
+
+use crate::bank::Bank;
+
+pub(crate) async fn publish(bank: &Bank, subject: &str, payload: &[u8], error: &anyhow::Error) -> anyhow::Result<()> {
+    // The reason is only logged, because a header could push the message over the server's size limit.
+    tracing::error!(subject, error = error.to_string(), "dead-lettering the message");
+    bank.publish(format!("dead.{subject}"), payload.to_vec()).await
+}
+
+/// Republishes the bank's dead letters under their original subjects, and returns their number.
+pub(crate) async fn redrive(bank: &Bank) -> anyhow::Result<u64> {
+    let name = format!("{}-redrive", bank.name);
+    let config = pull::Config {
+        durable_name: Some(name.clone()),
+        filter_subject: format!("dead.{}.*", bank.name),
+        ..pull::Config::default()
+    };
+    let stream = bank.stream().await?;
+    let consumer = stream.create_consumer(config).await?;
+
+    // Counted up front, so that messages that fail again are left for the next redrive.
+    let info = consumer.cached_info();
+    let count = info.num_pending + u64::try_from(info.num_ack_pending)?;
+    let mut messages = consumer.messages().await?;
+    for _ in 0..count {
+        let next = tokio::time::timeout(Duration::from_mins(1), messages.try_next()).await;
+        let message = next.context("timed out waiting for a dead letter")??.context("the subscription ended")?;
+        bank.publish(message.subject.trim_start_matches("dead.").to_owned(), message.payload.to_vec()).await?;
+        message.double_ack().await.map_err(anyhow::Error::from_boxed)?;
+    }
+    // A work queue allows one consumer per subject, so this one would block tools that inspect dead letters.
+    stream.delete_consumer(&name).await?;
+    Ok(count)
+}

@@ -1,0 +1,86 @@
+//! Publishes deposits after the transaction that created them has committed.
+
+use graphile_worker::{IntoTaskHandlerResult, TaskHandler, WorkerContext};
+use serde::{Deserialize, Serialize};
+use sqlx::PgTransaction;
+use sqlx::types::Json;
+
+use crate::bank::Bank;
+
+#[derive(Deserialize, Serialize)]
+pub(crate) struct Deposit {
+    pub(crate) id: String,
+    pub(crate) cents: i64,
+}
+
+/// Records a deposit, and enqueues the job that publishes it. Workers see the job only once `tx` commits.
+pub(crate) async fn add(tx: &mut PgTransaction<'_>, bank: &Bank, recipient: &str, cents: i64) -> sqlx::Result<()> {
+    let id: String = sqlx::query_scalar("INSERT INTO outbox (recipient, cents) VALUES ($1, $2) RETURNING id::text")
+        .bind(recipient)
+        .bind(cents)
+        .fetch_one(&mut **tx)
+        .await?;
+    sqlx::query("SELECT graphile_worker.add_job($1, $2::json, max_attempts => $3, job_key => $4)")
+        .bind(PublishDeposit::IDENTIFIER)
+        .bind(Json(PublishDeposit { id: id.clone() }))
+        .bind(bank.max_attempts)
+        .bind(id)
+        .execute(&mut **tx)
+        .await?;
+    Ok(())
+}
+
+#[derive(Deserialize, Serialize)]
+pub(crate) struct PublishDeposit {
+    id: String,
+}
+
+impl TaskHandler for PublishDeposit {
+    const IDENTIFIER: &'static str = "publish_deposit";
+
+    async fn run(self, context: WorkerContext) -> impl IntoTaskHandlerResult {
+        let bank = Bank::of(&context);
+        let row: Option<(String, i64)> = sqlx::query_as("SELECT recipient, cents FROM outbox WHERE id = $1::uuid")
+            .bind(&self.id)
+            .fetch_optional(&bank.pool)
+            .await?;
+        let Some((recipient, cents)) = row else { return Ok(()) };
+
+        let deposit = Deposit { id: self.id, cents };
+        bank.publish(format!("{recipient}.deposit"), serde_json::to_vec(&deposit)?).await?;
+        // If the process dies here, the deposit is published again with the same id, and the recipient skips it.
+        sqlx::query("DELETE FROM outbox WHERE id = $1::uuid").bind(&deposit.id).execute(&bank.pool).await?;
+        anyhow::Ok(())
+    }
+}
+
+/// Adds a job for each row that has none, such as rows written by a version without the queue.
+pub(crate) async fn enqueue_missing_jobs(bank: &Bank) -> sqlx::Result<()> {
+    // `unsafe_dedupe` keeps a job that was added concurrently, and does not take an advisory lock for each row.
+    sqlx::query(
+        "SELECT graphile_worker.add_job(
+             $1, json_build_object('id', id),
+             max_attempts => $2, job_key => id::text, job_key_mode => 'unsafe_dedupe'
+         )
+         FROM outbox
+         WHERE NOT EXISTS (SELECT FROM graphile_worker.jobs WHERE key = outbox.id::text)
+         ORDER BY id",
+    )
+    .bind(PublishDeposit::IDENTIFIER)
+    .bind(bank.max_attempts)
+    .execute(&bank.pool)
+    .await?;
+    Ok(())
+}
+
+/// Picks up rows that other instances leave behind during a rolling upgrade.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct SweepOutbox;
+
+impl TaskHandler for SweepOutbox {
+    const IDENTIFIER: &'static str = "sweep_outbox";
+
+    async fn run(self, context: WorkerContext) -> impl IntoTaskHandlerResult {
+        enqueue_missing_jobs(Bank::of(&context)).await
+    }
+}

@@ -1,0 +1,107 @@
+//! Checks that SeaORM's reads and writes commit and roll back with the claim.
+
+#[path = "../src/adapter.rs"]
+mod adapter;
+#[path = "../src/entities.rs"]
+mod entities;
+
+use idempotent_runtime::{Disposition, Outcome, idempotent};
+use sea_orm::ActiveValue::Set;
+use sea_orm::{ConnectionTrait as _, DbErr, EntityTrait as _, PaginatorTrait as _};
+use servers::{Database, Service, eventually};
+use sqlx::{PgPool, PgTransaction};
+
+use crate::entities::{product, reservation};
+
+async fn set_up() -> (Database, PgPool) {
+    let database = Database::postgres().await;
+    let pool = PgPool::connect(database.url()).await.unwrap();
+    idempotent_runtime::migrate(&pool).await.unwrap();
+    sqlx::raw_sql(include_str!("../src/schema.sql")).execute(&pool).await.unwrap();
+    (database, pool)
+}
+
+fn start_order(database: &Database, id: &str, sku: &str, quantity: &str) -> Service {
+    let program = Service::new(env!("CARGO_BIN_EXE_sea-orm-example")).env("DATABASE_URL", database.url());
+    let mut order = program.arg(id).arg(sku).arg(quantity);
+    order.start();
+    order
+}
+
+async fn number(pool: &PgPool, sql: &'static str) -> i64 {
+    sqlx::query_scalar(sql).fetch_one(pool).await.unwrap()
+}
+
+#[tokio::test]
+async fn each_order_reserves_stock_once_despite_kills() {
+    const ORDERS: usize = 10;
+    let (database, pool) = set_up().await;
+    let mut kills = 0;
+    for index in 0..ORDERS {
+        let id = format!("order-{index}");
+        // Kill one delivery between its update of the stock and its insert of the reservation.
+        let lock = pool.begin_with("BEGIN; LOCK reservations IN SHARE MODE").await.unwrap();
+        let mut killed = start_order(&database, &id, "book", "3");
+        let blocked = "SELECT count(*) FROM pg_locks WHERE relation = 'reservations'::regclass AND NOT granted";
+        eventually("the insert is blocked", async || number(&pool, blocked).await > 0).await;
+        killed.kill().await;
+        kills += killed.kills();
+        lock.rollback().await.unwrap();
+
+        let [mut first, mut second] = [(); 2].map(|()| start_order(&database, &id, "book", "3"));
+        assert!(first.wait().await.success() && second.wait().await.success());
+        assert_eq!(first.count("duplicate") + second.count("duplicate"), 1);
+    }
+
+    let failures = [
+        ("order-0", "book", "4", "was rejected"),
+        ("too-many", "book", "5000", "only 970 in stock"),
+        // The database rejects this id after the stock was updated.
+        (&"x".repeat(65), "book", "1", "was rejected"),
+        ("unknown-product", "pen", "1", "can be retried"),
+    ];
+    for (id, sku, quantity, message) in failures {
+        let mut order = start_order(&database, id, sku, quantity);
+        assert!(!order.wait().await.success());
+        assert!(order.log().contains(message), "{id}");
+    }
+
+    let effects = number(&pool, "SELECT count(*) FROM reservations").await;
+    println!("{} messages, {} failing, {kills} kills, {effects} effects", ORDERS + failures.len(), failures.len());
+    assert_eq!((kills, effects), (10, 10));
+    assert_eq!(number(&pool, "SELECT stock FROM products").await, 970);
+    assert_eq!(number(&pool, "SELECT count(*) FROM processed_messages").await, 10);
+}
+
+/// Replaces all products with one, through every method of the adapter.
+#[idempotent(key = "{sku}")]
+async fn replace_products(
+    tx: &mut PgTransaction<'_>,
+    sku: &str,
+    end: Result<(), DbErr>,
+) -> Result<Vec<String>, adapter::Error> {
+    let db = adapter::Connection::new(tx);
+    assert!(reservation::Entity::find().one(&db).await?.is_none());
+    assert_eq!(db.execute_unprepared("DELETE FROM products").await?.rows_affected(), 1);
+    let product = product::ActiveModel { sku: Set(sku.to_owned()), stock: Set(1) };
+    assert_eq!(product::Entity::insert(product).exec_without_returning(&db).await?, 1);
+    let (count, products) = tokio::try_join!(product::Entity::find().count(&db), product::Entity::find().all(&db))?;
+    assert_eq!(count, 1);
+    end?;
+    Ok(products.into_iter().map(|product| product.sku).collect())
+}
+
+#[tokio::test]
+async fn every_kind_of_query_runs_in_the_transaction() {
+    let (_database, pool) = set_up().await;
+    let sku = "o'clock $1 \\";
+    let error = replace_products(&pool, sku, Err(DbErr::RecordNotUpdated)).await.unwrap_err();
+    assert_eq!(Disposition::of(&error), Disposition::Retry);
+    assert_eq!(number(&pool, "SELECT stock FROM products").await, 1000);
+
+    // Spawning checks that the handler's future is `Send`, as web frameworks require.
+    let task_pool = pool.clone();
+    let outcome = tokio::spawn(async move { replace_products(&task_pool, sku, Ok(())).await }).await.unwrap();
+    assert_eq!(outcome.unwrap(), Outcome::Processed(vec![sku.to_owned()]));
+    assert_eq!(number(&pool, "SELECT stock FROM products").await, 1);
+}

@@ -1,6 +1,5 @@
 //! The identity of a message and the options for delivering it.
 
-use std::borrow::Cow;
 use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
@@ -341,23 +340,4 @@ impl Claim {
 
 fn fill<'a>(template: &'a str, values: &[&'a dyn KeyPart]) -> FilledTemplate<'a> {
     FilledTemplate { source: template, parts: values.iter().map(|&value| value.__part()).collect() }
-}
-
-// Adapters for callers that have already converted their parts to text.
-impl Claim {
-    pub(crate) fn with_key(self, template: &str, parts: &[Option<Cow<'_, str>>]) -> Self {
-        self.fill_key(template, &parts.iter().map(|part| part as _).collect::<Vec<_>>())
-    }
-
-    pub(crate) fn with_sender(self, template: &str, parts: &[Option<Cow<'_, str>>]) -> Self {
-        self.fill_sender(template, &parts.iter().map(|part| part as _).collect::<Vec<_>>())
-    }
-
-    pub(crate) fn with_entity(self, template: &str, parts: &[Option<Cow<'_, str>>]) -> Self {
-        self.fill_entity(template, &parts.iter().map(|part| part as _).collect::<Vec<_>>())
-    }
-
-    pub(crate) fn with_fingerprint(self, template: &str, parts: &[Option<Cow<'_, str>>]) -> Self {
-        self.fill_fingerprint(template, &parts.iter().map(|part| part as _).collect::<Vec<_>>(), &[])
-    }
 }

@@ -14,6 +14,7 @@ mod migrate;
 mod occurred_at;
 mod one_effect;
 mod operating;
+mod payloads;
 mod processed_is_committed;
 mod purge;
 mod replay;

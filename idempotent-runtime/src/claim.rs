@@ -8,6 +8,7 @@ use crate::error::Error;
 use crate::key::{
     Comparison, FilledTemplate, Fingerprint, FingerprintPart, KeyPart, MAX_KEY_LEN, MAX_SENDER_LEN, to_hex,
 };
+use crate::options::{Isolation, Ties};
 use crate::timestamp::{EventTime, Number, NumberKind, OccurredAt};
 
 const DEFAULT_RETENTION: Duration = Duration::from_hours(7 * 24);
@@ -35,6 +36,9 @@ pub struct Claim {
     /// Microseconds since the Unix epoch.
     pub(crate) occurred_at: Option<i64>,
     pub(crate) position: Option<Position>,
+    pub(crate) ties: Ties,
+    pub(crate) isolation: Option<Isolation>,
+    pub(crate) wait: Option<Duration>,
     /// The message's index in its batch, for error messages.
     pub(crate) index: Option<usize>,
     /// The first invalid value that a builder method was given.
@@ -161,6 +165,37 @@ impl Claim {
         self
     }
 
+    /// Sets what happens to a new key whose [`sequence`](Self::sequence) number equals the last one.
+    ///
+    /// [`Ties::Run`] suits coarse timestamps, which two events can share. It requires a key.
+    #[must_use]
+    pub fn ties(mut self, ties: Ties) -> Self {
+        self.ties = ties;
+        self
+    }
+
+    /// Sets the isolation level of the delivery's transaction. The default is the connection's.
+    ///
+    /// Messages that share a transaction get the strictest level that one of them sets. It has no effect on SQLite.
+    #[must_use]
+    pub fn isolation(mut self, level: Isolation) -> Self {
+        self.isolation = Some(level);
+        self
+    }
+
+    /// Sets how long to wait for a concurrent delivery of the same message or entity before failing with
+    /// [`Error::InProgress`]. The default is five seconds.
+    ///
+    /// MySQL (except for a single key on a pool) and Citus can take up to a second longer.
+    ///
+    /// SQLite has one write lock, so there this limits the wait for any writer. Without it, and in a
+    /// [`join`](crate::join), the connection's `busy_timeout` applies and the error is SQLite's own.
+    #[must_use]
+    pub fn wait(mut self, wait: Duration) -> Self {
+        self.wait = Some(wait);
+        self
+    }
+
     /// Returns a UUID that is the same on every delivery of this message, to send to other services.
     ///
     /// Use a different `purpose` for each call that one handler makes.
@@ -205,6 +240,9 @@ impl Claim {
             fingerprint: None,
             occurred_at: None,
             position: None,
+            ties: Ties::Skip,
+            isolation: None,
+            wait: None,
             index: None,
             validation_error: (!is_valid).then_some(ValidationError::InvalidConsumer),
         }
@@ -288,16 +326,6 @@ impl Claim {
 
 // Accessors for the pipeline and the stores.
 impl Claim {
-    /// Returns the consumer, sender and key, which identify the claim's row.
-    pub(crate) fn identity(&self) -> (&str, &str, &str) {
-        (self.consumer, &self.sender, &self.key)
-    }
-
-    /// Returns the consumer, sender and entity, which identify the message's sequence.
-    pub(crate) fn entity(&self) -> (&str, &str, Option<&str>) {
-        (self.consumer, &self.sender, self.position.as_ref().map(|position| &*position.entity))
-    }
-
     /// Returns the retention in microseconds, capped so that every database can represent the expiry date.
     pub(crate) fn retention_micros(&self) -> i64 {
         const CENTURY: i64 = 100 * 365 * 24 * 60 * 60 * 1_000_000;

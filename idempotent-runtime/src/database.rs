@@ -2,13 +2,11 @@
 
 use std::pin::Pin;
 
-use sqlx::Pool;
-use tokio::time::Instant;
+use sqlx::{Pool, Transaction};
 
-use crate::claim::Claim;
-use crate::outcome::Outcome;
-use crate::pipeline::attempt::{Miss, Next};
+use crate::pipeline::attempt::{Attempts, Miss, Next};
 use crate::pipeline::commit::Claimed;
+use crate::pipeline::delivery::{Delivery, Verdict};
 use crate::store::guard::ConnectionGuard;
 use crate::store::interface::Store;
 use crate::store::schema::Schema;
@@ -24,6 +22,27 @@ use crate::store::snapshot::Snapshot;
 )]
 pub trait Database: sqlx::Database + Dialect {}
 
+/// What [`join`](crate::join) can run in: an sqlx [`Transaction`], or a connection with an open transaction.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not an sqlx transaction or connection",
+    label = "expected a type such as `PgTransaction<'_>`"
+)]
+pub trait Joinable {
+    /// The database that the transaction belongs to.
+    type Database: Database;
+
+    /// Returns the connection that the transaction is open on.
+    fn connection(&mut self) -> &mut <Self::Database as sqlx::Database>::Connection;
+}
+
+impl<DB: Database> Joinable for Transaction<'_, DB> {
+    type Database = DB;
+
+    fn connection(&mut self) -> &mut DB::Connection {
+        self
+    }
+}
+
 type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The pipeline's steps for one database.
@@ -31,59 +50,120 @@ type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// Each method boxes the pipeline function of the same name. The implementations are not generic, so the steps are
 /// compiled once, in this crate, and not again in every crate that has handlers.
 pub trait Dialect: Store + Schema + Snapshot {
-    fn acquire(pool: &Pool<Self>) -> Boxed<'_, sqlx::Result<ConnectionGuard<Self>>>;
+    fn acquire<'a>(
+        attempts: &'a mut Attempts<'_, Self>,
+        delivery: &'a Delivery<'_>,
+    ) -> Boxed<'a, sqlx::Result<ConnectionGuard<Self>>>;
 
-    fn try_claim<'c>(
+    fn try_claim<'a, 'c: 'a>(
+        attempts: &'a mut Attempts<'_, Self>,
         guard: &'c mut ConnectionGuard<Self>,
-        claims: &'c [Claim],
-    ) -> Boxed<'c, Result<Claimed<'c, Self>, Miss>>;
+        delivery: &'a mut Delivery<'_>,
+    ) -> Boxed<'a, Result<Claimed<'c, Self>, Miss>>;
 
-    fn finish(claimed: Claimed<'_, Self>, commit: bool) -> Boxed<'_, sqlx::Result<Vec<Outcome<()>>>>;
+    fn finish<'a, 'c: 'a>(
+        claimed: Claimed<'c, Self>,
+        delivery: &'a mut Delivery<'_>,
+        verdict: Verdict,
+    ) -> Boxed<'a, sqlx::Result<()>>;
 
     fn resolve<'a>(
-        pool: &'a Pool<Self>,
+        attempts: &'a mut Attempts<'_, Self>,
         guard: ConnectionGuard<Self>,
-        claims: &'a [Claim],
+        delivery: &'a mut Delivery<'_>,
         miss: Miss,
-        start: Instant,
     ) -> Boxed<'a, sqlx::Result<Next>>;
+
+    fn claim_in_savepoint<'a>(
+        connection: &'a mut Self::Connection,
+        delivery: &'a mut Delivery<'_>,
+    ) -> Boxed<'a, sqlx::Result<bool>>;
+
+    fn finish_savepoint<'a>(
+        connection: &'a mut Self::Connection,
+        delivery: &'a Delivery<'_>,
+        verdict: Verdict,
+    ) -> Boxed<'a, sqlx::Result<()>>;
+
+    fn load_originals<'a>(pool: &'a Pool<Self>, delivery: &'a mut Delivery<'_>) -> Boxed<'a, sqlx::Result<()>>;
+
+    fn has_ended(connection: &mut Self::Connection) -> Boxed<'_, bool>;
 }
 
 macro_rules! impl_database {
-    ($feature:literal, $database:ty) => {
+    ($feature:literal, $database:ty, $connection:ty) => {
         #[cfg(feature = $feature)]
         impl Database for $database {}
 
         #[cfg(feature = $feature)]
+        impl Joinable for $connection {
+            type Database = $database;
+
+            fn connection(&mut self) -> &mut Self {
+                self
+            }
+        }
+
+        #[cfg(feature = $feature)]
         impl Dialect for $database {
-            fn acquire(pool: &Pool<Self>) -> Boxed<'_, sqlx::Result<ConnectionGuard<Self>>> {
-                Box::pin(ConnectionGuard::acquire(pool))
+            fn acquire<'a>(
+                attempts: &'a mut Attempts<'_, Self>,
+                delivery: &'a Delivery<'_>,
+            ) -> Boxed<'a, sqlx::Result<ConnectionGuard<Self>>> {
+                Box::pin(attempts.acquire(delivery))
             }
 
-            fn try_claim<'c>(
+            fn try_claim<'a, 'c: 'a>(
+                attempts: &'a mut Attempts<'_, Self>,
                 guard: &'c mut ConnectionGuard<Self>,
-                claims: &'c [Claim],
-            ) -> Boxed<'c, Result<Claimed<'c, Self>, Miss>> {
-                Box::pin(crate::pipeline::attempt::try_claim(guard, claims))
+                delivery: &'a mut Delivery<'_>,
+            ) -> Boxed<'a, Result<Claimed<'c, Self>, Miss>> {
+                Box::pin(attempts.try_claim(guard, delivery))
             }
 
-            fn finish(claimed: Claimed<'_, Self>, commit: bool) -> Boxed<'_, sqlx::Result<Vec<Outcome<()>>>> {
-                Box::pin(claimed.end(commit))
+            fn finish<'a, 'c: 'a>(
+                claimed: Claimed<'c, Self>,
+                delivery: &'a mut Delivery<'_>,
+                verdict: Verdict,
+            ) -> Boxed<'a, sqlx::Result<()>> {
+                Box::pin(claimed.finish(delivery, verdict))
             }
 
             fn resolve<'a>(
-                pool: &'a Pool<Self>,
+                attempts: &'a mut Attempts<'_, Self>,
                 guard: ConnectionGuard<Self>,
-                claims: &'a [Claim],
+                delivery: &'a mut Delivery<'_>,
                 miss: Miss,
-                start: Instant,
             ) -> Boxed<'a, sqlx::Result<Next>> {
-                Box::pin(crate::pipeline::attempt::resolve(pool, guard, claims, miss, start))
+                Box::pin(attempts.resolve(guard, delivery, miss))
+            }
+
+            fn claim_in_savepoint<'a>(
+                connection: &'a mut Self::Connection,
+                delivery: &'a mut Delivery<'_>,
+            ) -> Boxed<'a, sqlx::Result<bool>> {
+                Box::pin(crate::pipeline::savepoint::claim_in_savepoint::<Self>(connection, delivery))
+            }
+
+            fn finish_savepoint<'a>(
+                connection: &'a mut Self::Connection,
+                delivery: &'a Delivery<'_>,
+                verdict: Verdict,
+            ) -> Boxed<'a, sqlx::Result<()>> {
+                Box::pin(crate::pipeline::savepoint::finish_savepoint::<Self>(connection, delivery, verdict))
+            }
+
+            fn load_originals<'a>(pool: &'a Pool<Self>, delivery: &'a mut Delivery<'_>) -> Boxed<'a, sqlx::Result<()>> {
+                Box::pin(crate::pipeline::duplicates::load_originals(pool, delivery))
+            }
+
+            fn has_ended(connection: &mut Self::Connection) -> Boxed<'_, bool> {
+                Box::pin(crate::pipeline::commit::has_ended::<Self>(connection))
             }
         }
     };
 }
 
-impl_database!("postgres", sqlx::Postgres);
-impl_database!("mysql", sqlx::MySql);
-impl_database!("sqlite", sqlx::Sqlite);
+impl_database!("postgres", sqlx::Postgres, sqlx::PgConnection);
+impl_database!("mysql", sqlx::MySql, sqlx::MySqlConnection);
+impl_database!("sqlite", sqlx::Sqlite, sqlx::SqliteConnection);

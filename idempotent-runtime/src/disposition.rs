@@ -108,6 +108,8 @@ fn is_permanent_library_error(error: &Error) -> bool {
         error,
         Error::MissingKey { .. }
             | Error::Expired { .. }
+            | Error::FutureTimestamp { .. }
+            | Error::BatchInterrupted { .. }
             | Error::FingerprintMismatch { .. }
             | Error::InvalidNumber { .. }
             | Error::InvalidTimestamp { .. }

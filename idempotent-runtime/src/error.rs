@@ -1,98 +1,136 @@
-//! What can go wrong beside the handler's own errors and the database's, and what to do with the message then.
+//! The library's own errors.
 
 use std::error::Error as StdError;
 
 use sqlx::error::{DatabaseError, ErrorKind};
 
-/// The errors of this library. They reach the caller inside [`sqlx::Error::Database`], which every handler's error type
-/// takes already; [`Error::find`] finds them there.
+/// An error raised by this library.
+///
+/// It reaches the caller inside [`sqlx::Error::Database`], so a handler's error type needs only `From<sqlx::Error>`. Use
+/// [`Error::find`] to get it back.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A part of the key is absent, empty or blank, so nobody could recognise a redelivery.
-    #[error("the message has no `{part}`, which is a part of its key for `{consumer}`: {}send it with one", at(*index))]
+    /// A part of the key, sender or entity is absent, empty or blank, so a redelivery could not be recognised.
+    #[error("the message{} has no `{part}`, which `{consumer}` needs to identify it", at_index(*index))]
     MissingKey {
-        /// Who would have processed the message.
+        /// The handler's consumer name.
         consumer: &'static str,
-        /// The part, as the template names it.
+        /// The missing part, as written in the template.
         part: String,
-        /// Which item of a batch it was, from 0.
+        /// The message's index, if it was part of a batch.
         index: Option<usize>,
     },
-    /// Another delivery of the message, or of its entity, has held the claim for five seconds.
-    #[error("`{consumer}` is processing another delivery of this message, or of its entity: deliver it again later")]
+    /// Another delivery of the message or its entity was still running at the end of the [`wait`](crate::Claim::wait).
+    #[error("`{consumer}` is still processing another delivery of this message or its entity; retry later")]
     InProgress {
-        /// Who processes it.
+        /// The handler's consumer name.
         consumer: &'static str,
     },
-    /// The message is older than its retention and has no claim: it may have been processed, and the claim purged.
-    #[error(
-        "the message is older than the retention of `{consumer}`, so nobody can tell whether it was processed: {}look for its effect, and run it by hand if there is none",
-        at(*index)
-    )]
+    /// The message is older than the retention and has no claim. It may have been processed and its claim purged.
+    #[error("the message{} is older than the retention of `{consumer}` and may already have been processed; check for its effect before running it again", at_index(*index))]
     Expired {
-        /// Who would have processed the message.
+        /// The handler's consumer name.
         consumer: &'static str,
-        /// Which item of a batch it was, from 0.
+        /// The message's index, if it was part of a batch.
         index: Option<usize>,
     },
-    /// The key was processed before, with another content.
-    #[error("`{consumer}` has processed another message with this key: use a new key for a new request")]
+    /// The message has a sequence, and its `occurred_at` is more than a day ahead of the database's clock. Applying it
+    /// could make all later messages of its entity stale.
+    #[error("`{consumer}` rejected the message{}: its `occurred_at` is more than a day in the future; check whether it counts seconds or milliseconds", at_index(*index))]
+    FutureTimestamp {
+        /// The handler's consumer name.
+        consumer: &'static str,
+        /// The message's index, if it was part of a batch.
+        index: Option<usize>,
+    },
+    /// The key was already used for a message with different content.
+    #[error("`{consumer}` has already processed a different message with this key; use a new key for a new request")]
     FingerprintMismatch {
-        /// Who has processed it.
+        /// The handler's consumer name.
         consumer: &'static str,
     },
-    /// The transaction that held the claim was over before the handler returned: the handler lost a deadlock, ignored
-    /// the error of a statement on PostgreSQL, or ended the transaction itself.
-    #[error("the handler of `{consumer}` returned after its transaction was over: {}", if *claim_kept {
-        "a redelivery would be skipped, so look at what it did"
+    /// The message did not run, because an earlier message of its entity failed in the same batch.
+    #[error(
+        "`{consumer}` did not run the message, because the message at index {index} has the same entity and failed; retry it after that one"
+    )]
+    PredecessorFailed {
+        /// The handler's consumer name.
+        consumer: &'static str,
+        /// The index of the message that failed.
+        index: usize,
+    },
+    /// The transaction ended or was aborted before the handler returned. The handler lost a deadlock, ignored a failed
+    /// statement on PostgreSQL, or ended the transaction itself.
+    ///
+    /// With [`join`](crate::join), the caller must not commit.
+    #[error("the transaction of `{consumer}` ended or was aborted before the handler returned; {}", if *claim_kept {
+        "a redelivery would be skipped, so check which of the handler's writes were committed"
     } else {
-        "nothing was kept, deliver the message again; the handler has to return the errors of its statements"
+        "the claim was not committed, so a redelivery will run, but statements after the end may have autocommitted"
     })]
     TransactionLost {
-        /// Whose handler it was.
+        /// The handler's consumer name.
         consumer: &'static str,
-        /// Whether a redelivery would be skipped: the handler committed its claim early, by COMMIT or by DDL on MySQL, or
-        /// a later message of its sequence was applied.
+        /// Whether a redelivery would be skipped. The handler committed the claim early, with `COMMIT` or with DDL on
+        /// MySQL, or a later message of the same entity has been applied.
         claim_kept: bool,
     },
-    /// The connection was lost while the commit was under way, or the handler has ended the transaction and left a connection
-    /// that answers no question. The work is done, or nothing is: a redelivery finds out.
-    #[error("the database did not say whether the work of `{consumer}` was committed: deliver the message again")]
-    CommitUnknown {
-        /// Whose work it was.
+    /// A handler rolled back the transaction of a batch on PostgreSQL. The messages after it ran outside the
+    /// transaction, and the library cannot tell which those were. Running this message again could double its effect.
+    #[error(
+        "a handler of `{consumer}` rolled back the transaction of its batch, so this message may have taken effect without a claim; check for its effect before running it again"
+    )]
+    BatchInterrupted {
+        /// The handler's consumer name.
         consumer: &'static str,
-        /// How the answer was lost.
+    },
+    /// [`join`](crate::join) was called without an open transaction, or in one that the database has ended or aborted.
+    #[error(
+        "`{consumer}` cannot join the caller's transaction: there is none, or the database has ended or aborted it"
+    )]
+    NoTransaction {
+        /// The handler's consumer name.
+        consumer: &'static str,
+    },
+    /// The database did not say whether the transaction committed, usually because the connection was lost. The claim
+    /// and the handler's writes are both stored or both gone, and a redelivery finds out which.
+    #[error(
+        "the database did not confirm whether the transaction of `{consumer}` committed; deliver the message again"
+    )]
+    CommitUnknown {
+        /// The handler's consumer name.
+        consumer: &'static str,
+        /// The error that took the place of the reply.
         source: sqlx::Error,
     },
-    /// Two handlers of this program have one consumer name, so each would skip what the other has processed.
-    #[error(
-        "several handlers are called `{consumer}`: if they do the same work, keep one and call it everywhere, otherwise give each a name of its own with `consumer = \"…\"` ({handlers})"
-    )]
+    /// Two handlers in this program have the same consumer name, so each would skip the other's messages.
+    #[error("several handlers are named `{consumer}` ({handlers}); keep one, or give each its own `consumer = \"…\"`")]
     ConsumerCollision {
-        /// The name.
+        /// The handler's consumer name.
         consumer: &'static str,
-        /// Where they are.
+        /// The path and line of each handler.
         handlers: String,
     },
-    /// The tables are missing, or are not those of this version.
-    #[error(
-        "the table `processed_messages` is missing, or is not this library's: run `idempotent_runtime::migrate(&pool)` at the start ({source})"
-    )]
+    /// A table is missing, needs an upgrade, or belongs to another application.
+    #[error("{}", describe_not_migrated(r#source))]
     NotMigrated {
-        /// The database's error.
-        source: sqlx::Error,
+        /// The cause. It is part of this error's text, so `Error::source` does not repeat it.
+        // thiserror does not treat a raw identifier as the source.
+        r#source: sqlx::Error,
     },
-    /// The name of a consumer is not 1 to 128 visible ASCII characters.
-    #[error("`{consumer}` cannot name a consumer: write 1 to 128 visible ASCII characters")]
+    /// The consumer name is not 1 to 128 visible ASCII characters.
+    #[error("invalid consumer name {consumer:?}: expected 1 to 128 visible ASCII characters")]
     InvalidConsumer {
-        /// The name.
+        /// The handler's consumer name.
         consumer: &'static str,
     },
-    /// The number of a message does not fit 64 bits.
-    #[error("the number of the message does not fit `i64`, in which `{consumer}` keeps the order")]
+    /// The sequence number does not fit an `i64`.
+    #[error(
+        "`{consumer}` cannot order the message: its sequence number does not fit `i64`; use the number as the `key` instead"
+    )]
     NumberTooLarge {
-        /// Who would have processed the message.
+        /// The handler's consumer name.
         consumer: &'static str,
     },
     /// The `number` of a `sequence` is `None`, or JSON of the wrong type.
@@ -100,7 +138,7 @@ pub enum Error {
         "`{consumer}` cannot order the message: its sequence number is absent or invalid (expected an integer, or a time read with `JsonExt`)"
     )]
     InvalidNumber {
-        /// The consumer that rejected the message.
+        /// The handler's consumer name.
         consumer: &'static str,
     },
     /// `occurred_at` is a JSON value that is not a timestamp.
@@ -108,24 +146,34 @@ pub enum Error {
         "`{consumer}` cannot read the message's `occurred_at`: expected RFC 3339 text or Unix seconds (for milliseconds, use `JsonExt::timestamp_millis`)"
     )]
     InvalidTimestamp {
-        /// The consumer that rejected the message.
+        /// The handler's consumer name.
         consumer: &'static str,
     },
-    /// What the handler returned is too large to be stored for `replay`. Its work was rolled back.
-    #[error("the value to replay has {bytes} bytes, and 1 MiB is stored at most: return less, or an id of it")]
+    /// The handler's value is too large to store for `replay`. Its writes were rolled back.
+    #[error("the value to replay is {bytes} bytes of JSON, and the limit is 1 MiB; return less data, or an id for it")]
     ValueTooLarge {
-        /// Its size as JSON.
+        /// The size of the value as JSON.
         bytes: usize,
     },
 }
 
-/// Names the item of a batch in a message.
-fn at(index: Option<usize>) -> String {
-    index.map_or_else(String::new, |index| format!("it is item {index} of its batch, counted from 0; "))
+fn at_index(index: Option<usize>) -> String {
+    index.map_or_else(String::new, |index| format!(" at index {index}"))
+}
+
+fn describe_not_migrated(cause: &sqlx::Error) -> String {
+    match cause {
+        // The schema check has already worked out the problem and its remedy.
+        sqlx::Error::Configuration(explanation) => explanation.to_string(),
+        _ => format!(
+            "`processed_messages` or its positions table is missing or out of date; run \
+             `idempotent_runtime::migrate(&pool)` at startup ({cause})"
+        ),
+    }
 }
 
 impl Error {
-    /// Finds an error of this library in an error or its sources.
+    /// Searches `error` and its sources for an error from this library.
     ///
     /// ```
     /// use idempotent_runtime::{Claim, Error};
@@ -142,12 +190,12 @@ impl Error {
     }
 }
 
-/// The error and its sources, the outermost first.
+/// Iterates over an error and its sources, outermost first.
 pub(crate) fn causes<'e>(error: &'e (dyn StdError + 'static)) -> impl Iterator<Item = &'e (dyn StdError + 'static)> {
     std::iter::successors(Some(error), |error: &&'e (dyn StdError + 'static)| (*error).source())
 }
 
-/// The database's error, in `sqlx::Error` or in the box that is the source of one.
+/// Downcasts a `sqlx::Error`, or the box that is its source, to a database error.
 pub(crate) fn database_error<'e>(error: &'e (dyn StdError + 'static)) -> Option<&'e dyn DatabaseError> {
     let boxed = error.downcast_ref::<Box<dyn DatabaseError>>().map(|error| &**error);
     boxed.or_else(|| error.downcast_ref::<sqlx::Error>()?.as_database_error())

@@ -39,7 +39,7 @@
 //! | to | use |
 //! |---|---|
 //! | write a handler | [`#[idempotent]`](macro@idempotent), which documents every option |
-//! | work without the attribute | [`Claim`], [`deliver`](deliver()), [`replay`](replay()), [`deliver_each`] |
+//! | work without the attribute | [`Claim`], [`deliver`], [`replay`], [`join`], [`deliver_batch`], [`deliver_each`] |
 //! | create the tables and delete expired claims | [`migrate`], [`purge_every`] |
 //! | handle errors | [`Error`], [`Disposition::of`], [`dead_letter`] |
 //! | test handlers | [`testing::check`], [`catalog`](catalog()) |
@@ -65,6 +65,8 @@
 //! handler's writes. Afterwards, it leaves both or neither. In either case it is safe to redeliver the message. The
 //! connection is rolled back or closed before the pool can reuse it.
 //!
+//! With [`join`], the transaction is the caller's. A caller that drops the delivery must not commit.
+//!
 //! # Features
 //!
 //! | feature | enables |
@@ -79,8 +81,8 @@
 //! | `serde` | `Serialize` and `Deserialize` for [`UnixSeconds`] and [`UnixMillis`] |
 #![forbid(unsafe_code)]
 #![cfg_attr(
-    not(any(feature = "postgres", feature = "mysql", feature = "sqlite")),
-    expect(dead_code, reason = "the pipeline is unused without a database")
+    not(all(feature = "postgres", feature = "mysql", feature = "sqlite")),
+    allow(dead_code, reason = "each database uses only part of the store's types")
 )]
 // Shows the required feature on each item.
 #![cfg_attr(docsrs, feature(doc_cfg))]
@@ -98,6 +100,7 @@ mod disposition;
 mod error;
 pub mod guide;
 mod key;
+mod options;
 mod outcome;
 mod pipeline;
 mod store;
@@ -106,19 +109,24 @@ mod telemetry;
 pub mod testing;
 mod timestamp;
 
-pub use api::deliver::{deliver, deliver_each};
-pub use api::migrate::*;
+pub use api::batch::deliver_batch;
+pub use api::deliver::{deliver, join};
+pub use api::each::{deliver_each, join_each};
+pub use api::migrate::migrate;
+#[cfg(feature = "postgres")]
+pub use api::migrate::migrate_in;
 pub use api::position::position;
 pub use api::purge::{purge, purge_every};
 #[cfg(feature = "replay")]
-pub use api::replay::replay;
+pub use api::replay::{join_replay, replay, replay_batch};
 pub use catalog::{Catalog, catalog};
 pub use claim::Claim;
-pub use database::Database;
+pub use database::{Database, Joinable};
 pub use disposition::{Disposition, dead_letter};
 pub use error::Error;
 pub use idempotent_macros::{KeyPart, idempotent};
 pub use key::{KeyPart, Template};
+pub use options::{Isolation, Ties};
 pub use outcome::{Batch, Outcome};
 #[cfg(feature = "json")]
 pub use timestamp::{JsonExt, JsonTimestamp};

@@ -1,30 +1,30 @@
-//! What a delivery led to.
+//! The results of successful deliveries.
 
-/// What one delivery led to. Each of them means: acknowledge the message.
+/// The result of a successful delivery. Acknowledge the message in every case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome<T> {
-    /// This delivery did the work.
+    /// The handler ran and returned this value, and its transaction committed. With `join`, the caller still has to commit.
     Processed(T),
-    /// An earlier delivery did the work, and this is what it returned.
+    /// An earlier delivery processed the message and returned this value.
     Replayed(T),
-    /// An earlier delivery did the work.
+    /// An earlier delivery processed the message.
     Duplicate,
-    /// A message with the same or a higher number was applied before, and this one was not.
+    /// The message was skipped, because its entity has already reached or passed its sequence number.
     Stale,
 }
 
 impl<T> Outcome<T> {
-    /// Whether this delivery did the work.
+    /// Returns whether this delivery ran the handler.
     pub const fn is_processed(&self) -> bool {
         matches!(self, Self::Processed(_))
     }
 
-    /// Whether an earlier delivery of the same message did the work.
+    /// Returns whether an earlier delivery processed the message.
     pub const fn is_duplicate(&self) -> bool {
         matches!(self, Self::Duplicate | Self::Replayed(_))
     }
 
-    /// What the handler returned, for this delivery or an earlier one.
+    /// Returns the handler's value, from this delivery or an earlier one.
     pub fn value(self) -> Option<T> {
         match self {
             Self::Processed(value) | Self::Replayed(value) => Some(value),
@@ -32,7 +32,7 @@ impl<T> Outcome<T> {
         }
     }
 
-    /// `processed`, `replayed`, `duplicate` or `stale`: the label of logs and metrics.
+    /// Returns the label used in logs and metrics: `processed`, `replayed`, `duplicate` or `stale`.
     pub const fn as_str(&self) -> &'static str {
         match self {
             Self::Processed(_) => "processed",
@@ -43,22 +43,11 @@ impl<T> Outcome<T> {
     }
 }
 
-/// What a batch led to.
+/// The result of a handler with `each`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch<T> {
-    /// What the handler returned; `None` if no item was fresh, and so it did not run.
+    /// The handler's value, or `None` if no message was new and the handler did not run.
     pub output: Option<T>,
-    /// One outcome an item, in the order in which they were passed.
+    /// The outcome of each message, in input order.
     pub outcomes: Vec<Outcome<()>>,
-}
-
-impl<T> Batch<T> {
-    /// The outcome of a single message.
-    pub(crate) fn one(self) -> Outcome<T> {
-        match self.output {
-            Some(value) => Outcome::Processed(value),
-            None if self.outcomes == [Outcome::Stale] => Outcome::Stale,
-            None => Outcome::Duplicate,
-        }
-    }
 }

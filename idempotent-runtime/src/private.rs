@@ -14,15 +14,13 @@ pub use sqlx::SqlitePool;
 use sqlx::Transaction;
 pub use sqlx::{Pool, Result};
 
-pub use crate::api::deliver::{delivered, new_ones};
-pub use crate::api::process::process;
+pub use crate::api::each::{new_messages, process_each, process_joined_each};
 pub use crate::catalog::{Handler, IDEMPOTENT_RUNTIME_HANDLERS, Registration};
 use crate::claim::Claim;
 use crate::database::Database;
 use crate::key::KeyPart;
 pub use crate::key::{FingerprintPart, Part};
 use crate::outcome::{Batch, Outcome};
-pub use crate::telemetry::delivered_each;
 pub use crate::timestamp::Number;
 
 /// Resolves the `Ok` and `Err` types of a `Result` alias.

@@ -47,7 +47,7 @@ pub(super) fn bindings(handler: &Handler, options: &Options) -> TokenStream {
         bindings.extend(bind(transaction, &quote_spanned!(span=> __transaction)));
     }
     if let Some(Each { items, parameter, .. }) = &options.each {
-        let new_items = quote_spanned!(span=> #runtime::__private::new_ones(#items, __outcomes));
+        let new_items = quote_spanned!(span=> #runtime::__private::new_messages(#items, __outcomes));
         let PatType { attrs, pat, .. } = &parameter.syntax;
         bindings.extend(quote_spanned!(span=> #(#attrs)* let #pat = #new_items;));
     }

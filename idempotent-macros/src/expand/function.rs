@@ -49,10 +49,7 @@ fn call_runtime(handler: &Handler, options: &Options, closure: &TokenStream) -> 
         Options { join: true, each: Some(_), .. } => quote_spanned!(span=> __private::process_joined_each),
         Options { join: true, replay: true, .. } => quote_spanned!(span=> join_replay),
         Options { join: true, .. } => quote_spanned!(span=> join),
-        Options { each: Some(_), .. } => {
-            let result = quote_spanned!(span=> #runtime::__private::process(#database, __claim, #closure).await);
-            return quote_spanned!(span=> #runtime::__private::delivered_each(__claim, #result));
-        }
+        Options { each: Some(_), .. } => quote_spanned!(span=> __private::process_each),
         Options { replay: true, .. } => quote_spanned!(span=> replay),
         _ => quote_spanned!(span=> deliver),
     };

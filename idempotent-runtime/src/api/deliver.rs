@@ -1,24 +1,20 @@
-//! Delivers messages on a pool, without the attribute.
+//! Delivers one message, without the attribute.
 
 use sqlx::{Pool, Transaction};
+use tracing::Instrument as _;
 
-use super::process::process;
+use super::process::{process, process_joined};
+use super::report::report_single;
 use crate::claim::Claim;
-use crate::database::Database;
-use crate::outcome::{Batch, Outcome};
+use crate::database::{Database, Joinable};
+use crate::outcome::Outcome;
+use crate::pipeline::delivery::Delivery;
 use crate::telemetry;
 
 /// Runs `handler` in a transaction that claims the message, unless an earlier delivery has claimed it.
 ///
-/// `#[idempotent]` writes a call of this function. It commits what the handler has done if the handler returns `Ok`,
-/// and rolls it back otherwise. `Ok` means: acknowledge the message.
-///
-/// The transaction belongs to this function. If the handler ends it, with COMMIT, with DDL on MySQL, or on
-/// PostgreSQL by ignoring a failed statement, the caller gets [`Error::TransactionLost`](crate::Error::TransactionLost). Out of reach is what such a
-/// handler writes afterwards on PostgreSQL and SQLite: it commits by itself. Leave the savepoint or cursor
-/// `idempotent_claim` alone, also with `CLOSE ALL`. A handler that changes the schema or the role of its session has to
-/// set them back, since the next claim would go to another table: on PostgreSQL, use `SET LOCAL`. With `replay`, it sets
-/// them back before it returns.
+/// `#[idempotent]` expands to a call of this function. It commits if the handler returns `Ok`, and rolls back otherwise.
+/// Acknowledge the message whenever it returns `Ok`.
 ///
 /// ```
 /// # async fn example(pool: sqlx::SqlitePool) -> sqlx::Result<()> {
@@ -26,62 +22,88 @@ use crate::telemetry;
 ///
 /// let claim = Claim::new("billing.grant-credit", "evt_1")?.sender("stripe");
 /// let outcome = deliver(&pool, &claim, async |tx| -> sqlx::Result<u64> {
-///     let update = sqlx::query("UPDATE accounts SET cents = cents + 500 WHERE id = 7").execute(&mut **tx);
-///     Ok(update.await?.rows_affected())
-/// });
-/// println!("{}", outcome.await?.as_str());
+///     let update = sqlx::query("UPDATE accounts SET cents = cents + 500 WHERE id = 7");
+///     Ok(update.execute(&mut **tx).await?.rows_affected())
+/// })
+/// .await?;
+/// println!("{}", outcome.as_str());
 /// # Ok(())
 /// # }
 /// ```
 ///
+/// # Rules for the handler
+///
+/// - Do not end the transaction. `COMMIT`, `ROLLBACK`, DDL on MySQL, and ignoring a failed statement on PostgreSQL all
+///   cause [`TransactionLost`](crate::Error::TransactionLost). On PostgreSQL and SQLite, statements after the end of the
+///   transaction autocommit, and the library cannot undo them.
+/// - Do not release or close the savepoint or cursor `idempotent_claim`, for example with `CLOSE ALL`.
+/// - Restore the session's schema and role before returning, or the next claim may go to another table. On PostgreSQL,
+///   use `SET LOCAL`, which needs no restoring.
+///
 /// # Errors
 ///
-/// The handler's, the database's, and [`Error`](crate::Error) inside `sqlx::Error`.
+/// Returns the handler's error, a database error, or an [`Error`](crate::Error) inside `sqlx::Error`.
+/// [`Disposition::of`](crate::Disposition::of) says whether to retry.
+///
+/// # Cancel safety
+///
+/// Dropping the future rolls back both the claim and the handler's writes. If `COMMIT` had already been sent, both may
+/// be committed instead. It is always safe to deliver the message again.
 pub async fn deliver<DB, T, E, F>(pool: &Pool<DB>, claim: &Claim, handler: F) -> Result<Outcome<T>, E>
 where
     DB: Database,
     E: From<sqlx::Error>,
     F: AsyncFnOnce(&mut Transaction<'_, DB>) -> Result<T, E>,
 {
-    let batch = process(pool, std::slice::from_ref(claim), async move |tx, _| handler(tx).await).await;
-    delivered(claim, batch)
+    let span = telemetry::message_span(claim);
+    let mut delivery = Delivery::single(claim);
+    let output = process(pool, &mut delivery, async move |tx, _| handler(tx).await).instrument(span.clone()).await;
+    report_single(&span, &delivery, output, None)
 }
 
-/// The end of a delivery of one message.
+/// Claims the message and runs `handler` in the caller's transaction, unless the message was claimed before.
+///
+/// `#[idempotent(join)]` expands to a call of this function. It works under a savepoint, and never commits or rolls back
+/// `transaction`. A duplicate, a stale message and an error leave nothing behind. Acknowledge the message only after you
+/// have committed, whatever the outcome.
+///
+/// ```
+/// # #[cfg(feature = "sqlite")]
+/// # async fn example(pool: sqlx::SqlitePool) -> sqlx::Result<()> {
+/// use idempotent_runtime::{Claim, join};
+///
+/// let claim = Claim::new("billing.grant-credit", "evt_1")?;
+/// let mut tx = pool.begin().await?;
+/// join(&mut tx, &claim, async |tx| {
+///     sqlx::query("UPDATE accounts SET cents = cents + 500 WHERE id = 7").execute(&mut **tx).await
+/// })
+/// .await?;
+/// tx.commit().await?;
+/// # Ok(())
+/// # }
+/// ```
 ///
 /// # Errors
 ///
-/// As [`deliver`].
-pub fn delivered<T, E>(claim: &Claim, batch: Result<Batch<T>, E>) -> Result<Outcome<T>, E> {
-    telemetry::delivered(claim, batch.map(Batch::one))
-}
-
-/// Runs `handler` once for all `messages` that are new, in their order, and in one transaction that claims them together.
-/// The others are left out. Of several with one key, the first is new.
+/// Returns the same errors as [`deliver`], and rejects a claim that sets [`isolation`](Claim::isolation).
 ///
-/// `#[idempotent(each = "…")]` does the same. Where the call is spawned, this function takes owned messages only, and
-/// the attribute borrowed ones, too. Each entity of a [`sequence`](Claim::sequence) costs two
-/// statements at most, and each message that comes too late another. Messages with one key have to be of one entity.
-/// Fingerprints are not compared.
+/// After [`TransactionLost`](crate::Error::TransactionLost), [`NoTransaction`](crate::Error::NoTransaction) or
+/// [`CommitUnknown`](crate::Error::CommitUnknown), the database may have ended `transaction`, as MySQL does after a
+/// deadlock. Drop it and start over. After any other error it is still usable, as long as its connection is.
 ///
-/// # Errors
+/// # Cancel safety
 ///
-/// As [`deliver`]. One message without a key refuses the whole batch, and the error names its index.
-pub async fn deliver_each<DB, M, T, E, F>(pool: &Pool<DB>, messages: Vec<(Claim, M)>, handler: F) -> Result<Batch<T>, E>
+/// If the future is dropped or the handler panics, **do not commit** `transaction`. It may contain the claim and only
+/// part of the handler's writes.
+pub async fn join<X, T, E, F>(transaction: &mut X, claim: &Claim, handler: F) -> Result<Outcome<T>, E>
 where
-    DB: Database,
+    X: Joinable,
     E: From<sqlx::Error>,
-    F: AsyncFnOnce(&mut Transaction<'_, DB>, Vec<M>) -> Result<T, E>,
+    F: AsyncFnOnce(&mut X) -> Result<T, E>,
 {
-    let (mut claims, messages) = messages.into_iter().unzip::<_, _, Vec<_>, Vec<_>>();
-    claims.iter_mut().enumerate().for_each(|(index, claim)| claim.index = Some(index));
-    let result = process(pool, &claims, async move |tx, outcomes| handler(tx, new_ones(messages, outcomes)).await);
-    telemetry::delivered_each(&claims, result.await)
-}
-
-/// The messages of a batch that the handler gets.
-#[must_use]
-pub fn new_ones<M>(messages: Vec<M>, outcomes: &[Outcome<()>]) -> Vec<M> {
-    let new = messages.into_iter().zip(outcomes).filter(|(_, outcome)| outcome.is_processed());
-    new.map(|(message, _)| message).collect()
+    let span = telemetry::message_span(claim);
+    let mut delivery = Delivery::single(claim);
+    let output =
+        process_joined(transaction, &mut delivery, async move |tx, _| handler(tx).await).instrument(span.clone()).await;
+    report_single(&span, &delivery, output, None)
 }

@@ -6,27 +6,55 @@ use crate::claim::Claim;
 use crate::database::Database;
 use crate::error::Error;
 use crate::pipeline::errors::map_claim_error;
+use crate::store::rows::NewClaim;
+use crate::store::timeout::{DEFAULT_WAIT, with_timeout};
 use crate::store::token::random_token;
 
 impl Claim {
-    /// Claims the message in a transaction of your own; `false` if it was claimed before. Do the work in the same
-    /// transaction, and commit to keep the claim.
+    /// Inserts this claim in your own transaction, and returns `false` if it already exists.
     ///
-    /// It looks at consumer, sender and key, and at nothing else. [`deliver`](crate::deliver()) also notices when the
-    /// transaction ends early. And MariaDB without a binary log shows a claim before it is on disk, so that a crash can
-    /// take it back: `deliver` waits for it.
+    /// Use it to backfill claims. To process a message, prefer [`join`](crate::join): this method compares only the
+    /// consumer, the sender and the key. It logs a warning if the claim has a fingerprint, a sequence, `occurred_at`,
+    /// `wait` or `isolation`, because it applies none of them.
+    ///
+    /// It also does not notice if the transaction ends early. On MySQL and MariaDB without a synced binary log, it can
+    /// return `false` for a claim that is not yet on disk.
     ///
     /// # Errors
     ///
-    /// The database's, [`Error::InProgress`] and [`Error::NotMigrated`]. If another delivery has claimed the message
-    /// since your transaction began, some isolation levels answer with a conflict. Begin the transaction again: then it
-    /// is `false`.
+    /// Returns database errors, [`Error::InProgress`] and [`Error::NotMigrated`]. At some isolation levels, a claim that
+    /// was committed after your transaction began causes a serialization failure. A new transaction then gets `false`.
     pub async fn insert<DB: Database>(&self, transaction: &mut Transaction<'_, DB>) -> sqlx::Result<bool> {
-        let keyless = || Error::MissingKey { consumer: self.consumer, part: "key".to_owned(), index: None };
-        if let Some(error) = self.validation_error().or_else(|| self.key.is_empty().then(keyless)) {
+        if let Some(error) = self.validation_error() {
             return Err(error.into());
         }
-        let claimed = DB::claim(transaction, &[self], random_token()).await;
-        Ok(!claimed.map_err(|error| map_claim_error::<DB>(error, self.consumer))?.is_empty())
+        let Some(row) = NewClaim::new(self, random_token()) else {
+            return Err(Error::MissingKey { consumer: self.consumer, part: "key".to_owned(), index: None }.into());
+        };
+        self.warn_about_ignored_options();
+
+        let rows = [NewClaim { occurred_at: None, ..row }];
+        match with_timeout(DB::insert_claims(transaction, &rows, DEFAULT_WAIT)).await {
+            Ok(inserted) => Ok(!inserted.tokens.is_empty()),
+            Err(error) => Err(map_claim_error::<DB>(error, self.consumer)),
+        }
+    }
+
+    fn warn_about_ignored_options(&self) {
+        let options = [
+            ("fingerprint", self.fingerprint.is_some()),
+            ("sequence", self.position.is_some()),
+            ("occurred_at", self.occurred_at.is_some()),
+            ("wait", self.wait.is_some()),
+            ("isolation", self.isolation.is_some()),
+        ];
+        let ignored: Vec<_> = options.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect();
+        if !ignored.is_empty() {
+            tracing::warn!(
+                consumer = self.consumer,
+                ignored = ignored.join(", "),
+                "`Claim::insert` checks only the key; use `join` to process a message in your own transaction"
+            );
+        }
     }
 }

@@ -1,10 +1,14 @@
 //! The public functions. Start reading at `process`.
 
+pub(crate) mod batch;
+mod batch_results;
 pub(crate) mod deliver;
+pub(crate) mod each;
 mod insert;
 pub(crate) mod migrate;
 pub(crate) mod position;
-pub(crate) mod process;
+mod process;
 pub(crate) mod purge;
 #[cfg(feature = "replay")]
 pub(crate) mod replay;
+mod report;

@@ -5,6 +5,7 @@ use sqlx::Pool;
 use crate::database::Database;
 use crate::pipeline::errors::map_table_error;
 use crate::store::guard::read;
+use crate::store::rows::PrimaryKey;
 
 /// Returns the last sequence number that was applied to an entity, for example to resume a stream.
 ///
@@ -20,6 +21,7 @@ pub async fn position<DB: Database>(
     sender: &str,
     entity: &str,
 ) -> sqlx::Result<Option<i64>> {
-    let stored = read(pool, async |connection| DB::position(connection, [consumer, sender, entity]).await).await;
-    Ok(stored.map_err(map_table_error::<DB>)?.map(|(number, _)| number))
+    let key = PrimaryKey { consumer, sender, name: entity };
+    let stored = read(pool, async |connection| DB::fetch_position(connection, key).await).await;
+    Ok(stored.map_err(map_table_error::<DB>)?.map(|position| position.number))
 }

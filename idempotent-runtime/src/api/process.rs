@@ -1,46 +1,77 @@
 //! The main flow: begin, claim, run the handler, commit.
+//!
+//! These functions are compiled for each handler, and the steps that they await only once. Keep them short.
 
 use sqlx::{Pool, Transaction};
-use tokio::time::Instant;
 
-use crate::catalog;
-use crate::claim::Claim;
-use crate::database::Database;
-use crate::outcome::{Batch, Outcome};
-use crate::pipeline::attempt::Next;
+use crate::database::{Database, Dialect as _, Joinable};
+use crate::pipeline::attempt::{Attempts, Next};
+use crate::pipeline::delivery::{Delivery, Verdict, Work};
 
-/// Runs `handler` in a transaction that claims the messages, if any of them is new.
+/// The error of a delivery, by its origin.
+pub(crate) enum Failed<E> {
+    Library(sqlx::Error),
+    Handler(E),
+}
+
+impl<E> From<sqlx::Error> for Failed<E> {
+    fn from(error: sqlx::Error) -> Self {
+        Self::Library(error)
+    }
+}
+
+/// Runs `handler` in a transaction that claims the messages. Returns `None` if no message is new.
 ///
-/// # Errors
+/// `Some` implies a commit: it is returned only after `finish` has committed the transaction that inserted the claims.
 ///
-/// See [`deliver`](crate::deliver).
-pub async fn process<DB, T, E, F>(pool: &Pool<DB>, claims: &[Claim], handler: F) -> Result<Batch<T>, E>
+/// If this future is dropped, so is `guard`, which rolls back or closes the connection. A `COMMIT` that was already sent
+/// may still succeed. Either way, the claims and the handler's writes stay or go together.
+pub(crate) async fn process<DB, T, E, F>(
+    pool: &Pool<DB>,
+    delivery: &mut Delivery<'_>,
+    handler: F,
+) -> Result<Option<T>, Failed<E>>
 where
     DB: Database,
-    E: From<sqlx::Error>,
-    F: AsyncFnOnce(&mut Transaction<'_, DB>, &[Outcome<()>]) -> Result<T, E>,
+    F: AsyncFnOnce(&mut Transaction<'_, DB>, &mut Work) -> Result<T, E>,
 {
-    if let Some(error) =
-        claims.iter().find_map(|claim| claim.validation_error().or_else(|| catalog::collision(claim.consumer)))
-    {
-        return Err(sqlx::Error::from(error).into());
-    }
-    if claims.is_empty() {
-        return Ok(Batch { output: None, outcomes: Vec::new() });
-    }
-    let start = Instant::now();
+    delivery.validate()?;
+    let mut attempts = Attempts::new(pool, delivery);
     loop {
-        let mut guard = DB::acquire(pool).await?;
-        let miss = match DB::try_claim(&mut guard, claims).await {
+        let mut guard = DB::acquire(&mut attempts, delivery).await?;
+        let miss = match DB::try_claim(&mut attempts, &mut guard, delivery).await {
             Ok(mut claimed) => {
-                let result = handler(&mut claimed.transaction, &claimed.outcomes).await;
-                let outcomes = DB::finish(claimed, result.is_ok()).await?;
-                return result.map(|output| Batch { output: Some(output), outcomes });
+                let result = handler(&mut claimed.transaction, &mut delivery.work).await;
+                let verdict = Verdict::of(&result);
+                DB::finish(claimed, delivery, verdict).await?;
+                return result.map(Some).map_err(Failed::Handler);
             }
             Err(miss) => miss,
         };
-        if let Next::Skip(outcomes) = DB::resolve(pool, guard, claims, miss, start).await? {
-            return Ok(Batch { output: None, outcomes });
+        match DB::resolve(&mut attempts, guard, delivery, miss).await? {
+            Next::Skip => return Ok(None),
+            Next::Retry => {}
         }
     }
+}
+
+/// Does the work of [`process`] under a savepoint in the caller's transaction.
+pub(crate) async fn process_joined<X, T, E, F>(
+    transaction: &mut X,
+    delivery: &mut Delivery<'_>,
+    handler: F,
+) -> Result<Option<T>, Failed<E>>
+where
+    X: Joinable,
+    F: AsyncFnOnce(&mut X, &mut Work) -> Result<T, E>,
+{
+    delivery.validate()?;
+    let has_new_messages = X::Database::claim_in_savepoint(transaction.connection(), delivery).await?;
+    if !has_new_messages {
+        return Ok(None);
+    }
+    let result = handler(transaction, &mut delivery.work).await;
+    let verdict = Verdict::of(&result);
+    X::Database::finish_savepoint(transaction.connection(), delivery, verdict).await?;
+    result.map(Some).map_err(Failed::Handler)
 }

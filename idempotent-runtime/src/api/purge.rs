@@ -50,7 +50,7 @@ pub async fn purge<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<u64> {
 }
 
 async fn delete_batch<DB: Database>(mut guard: ConnectionGuard<DB>) -> sqlx::Result<u64> {
-    let deleted = with_timeout(DB::execute(guard.connection(), DB::PURGE)).await?;
+    let deleted = with_timeout(DB::purge_batch(guard.connection())).await?;
     guard.release();
     Ok(deleted)
 }

@@ -1,34 +1,35 @@
-//! Values that are stored with their claim, so that a duplicate gets the first answer again.
+//! Stores what a handler returns, so that duplicates get the same answer.
 
 use std::fmt::Write as _;
 
-use serde::{Serialize, de::DeserializeOwned};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use sqlx::{Pool, Transaction};
+use tracing::Instrument as _;
 
-use super::process::process;
+use super::batch::{Codec, process_batch};
+use super::process::{process, process_joined};
+use super::report::report_single;
 use crate::claim::Claim;
-use crate::database::Database;
+use crate::database::{Database, Joinable};
 use crate::error::Error;
-use crate::outcome::{Batch, Outcome};
-use crate::store::guard::read;
-use crate::store::interface::Failure;
+use crate::outcome::Outcome;
+use crate::pipeline::delivery::{Delivery, Work};
 use crate::telemetry;
 
 /// The largest value that is stored, in bytes of JSON.
-const MAX_REPLAY: usize = 1 << 20;
+const MAX_VALUE_SIZE: usize = 1 << 20;
 
-/// Does what [`deliver`](crate::deliver()) does, and stores what the handler returns. A duplicate gets
-/// [`Outcome::Replayed`] with it.
+/// Works like [`deliver`](crate::deliver), and stores the handler's value. Duplicates get it as [`Outcome::Replayed`].
 ///
-/// Feature `replay`. `#[idempotent(replay)]` writes a call of this function. What a failed handler returns is never
-/// stored. A duplicate of a message that was processed without `replay`, or whose value no longer fits the type, is a
-/// plain [`Outcome::Duplicate`].
+/// `#[idempotent(replay)]` expands to a call of this function. Errors are never stored. If the message was processed
+/// without `replay`, or its value no longer deserializes as `T`, a duplicate gets [`Outcome::Duplicate`].
 ///
-/// The value is stored as JSON, which knows no infinite numbers: in an `Option`, they come back as `None`.
+/// The value is stored as JSON, which has no infinite numbers. Inside an `Option`, they are replayed as `None`.
 ///
 /// # Errors
 ///
-/// As [`deliver`](crate::deliver()), and [`Error::ValueTooLarge`].
+/// Returns the same errors as [`deliver`](crate::deliver), and [`Error::ValueTooLarge`].
 pub async fn replay<DB, T, E, F>(pool: &Pool<DB>, claim: &Claim, handler: F) -> Result<Outcome<T>, E>
 where
     DB: Database,
@@ -36,50 +37,99 @@ where
     E: From<sqlx::Error>,
     F: AsyncFnOnce(&mut Transaction<'_, DB>) -> Result<T, E>,
 {
-    let storing = async move |tx: &mut Transaction<'_, DB>, _: &[Outcome<()>]| {
-        let value = handler(tx).await?;
-        let json = to_json(&value)?;
-        match DB::store(tx, claim, &json).await {
-            Err(error) if DB::classify(&error) != Failure::TransactionAborted => Err(error.into()),
-            // If the transaction is over, its last request says so, and why.
-            _ => Ok(value),
-        }
-    };
-    let result = match process(pool, std::slice::from_ref(claim), storing).await.map(Batch::one) {
-        Ok(Outcome::Duplicate) => replayed(pool, claim).await.map_err(E::from),
-        other => other,
-    };
-    telemetry::delivered(claim, result)
+    let span = telemetry::message_span(claim);
+    let mut delivery = Delivery::single(claim);
+    delivery.replays = true;
+    let flow = process(pool, &mut delivery, async move |tx, work| keep_value(handler(tx).await, work));
+    let output = flow.instrument(span.clone()).await;
+    report_single(&span, &delivery, output, Some(decode))
 }
 
-async fn replayed<DB: Database, T: DeserializeOwned>(pool: &Pool<DB>, claim: &Claim) -> sqlx::Result<Outcome<T>> {
-    let Some((_, _, Some(json))) = read(pool, async |connection| DB::fetch_claim(connection, claim).await).await?
-    else {
-        return Ok(Outcome::Duplicate);
-    };
-    Ok(serde_json::from_str(&json).map_or_else(
-        |error| {
-            tracing::warn!(claim.consumer, claim.key, %error, "the stored value has another type");
-            Outcome::Duplicate
-        },
-        Outcome::Replayed,
-    ))
+/// Works like [`join`](crate::join), and stores the handler's value as [`replay`] does.
+///
+/// # Errors
+///
+/// Returns the same errors as [`join`](crate::join), and [`Error::ValueTooLarge`].
+///
+/// # Cancel safety
+///
+/// If the future is dropped, do not commit `transaction`.
+pub async fn join_replay<X, T, E, F>(transaction: &mut X, claim: &Claim, handler: F) -> Result<Outcome<T>, E>
+where
+    X: Joinable,
+    T: Serialize + DeserializeOwned,
+    E: From<sqlx::Error>,
+    F: AsyncFnOnce(&mut X) -> Result<T, E>,
+{
+    let span = telemetry::message_span(claim);
+    let mut delivery = Delivery::single(claim);
+    delivery.replays = true;
+    let flow = process_joined(transaction, &mut delivery, async move |tx, work| keep_value(handler(tx).await, work));
+    let output = flow.instrument(span.clone()).await;
+    report_single(&span, &delivery, output, Some(decode))
 }
 
-fn to_json<T: Serialize + DeserializeOwned>(value: &T) -> sqlx::Result<String> {
-    let text = serde_json::to_string(value).map_err(|error| sqlx::Error::Encode(error.into()))?;
-    // Some connections do not carry every character. JSON can do without.
-    let mut json = String::with_capacity(text.len());
-    for unit in text.encode_utf16() {
-        match u8::try_from(unit) {
-            Ok(ascii @ 0..128) => json.push(char::from(ascii)),
-            _ => _ = write!(json, "\\u{unit:04x}"), // writing to a `String` cannot fail
-        }
-    }
-    if json.len() > MAX_REPLAY {
+/// Works like [`deliver_batch`](crate::deliver_batch), and stores each value as [`replay`] does.
+///
+/// # Errors
+///
+/// Returns the same errors as [`deliver_batch`](crate::deliver_batch). [`Error::ValueTooLarge`] fails only its message.
+pub fn replay_batch<DB, I, T, E, F>(
+    pool: &Pool<DB>,
+    claims: I,
+    handler: F,
+) -> impl Future<Output = Result<Vec<Result<Outcome<T>, E>>, E>>
+where
+    DB: Database,
+    I: IntoIterator<Item = sqlx::Result<Claim>>,
+    T: Serialize + DeserializeOwned,
+    E: From<sqlx::Error>,
+    F: AsyncFnOnce(&mut Transaction<'_, DB>, usize) -> Result<T, E> + Clone,
+{
+    process_batch(pool, claims.into_iter().collect(), Some(Codec { encode, decode }), handler)
+}
+
+/// Hands the value of a single message to the pipeline, which stores it before the commit.
+fn keep_value<T: Serialize + DeserializeOwned, E: From<sqlx::Error>>(
+    result: Result<T, E>,
+    work: &mut Work,
+) -> Result<T, E> {
+    let value = result?;
+    work.values.push((0, encode(&value)?));
+    Ok(value)
+}
+
+fn encode<T: Serialize + DeserializeOwned>(value: &T) -> sqlx::Result<String> {
+    let json = serde_json::to_string(value).map_err(|error| sqlx::Error::Encode(error.into()))?;
+    let json = escape_non_ascii(&json);
+    if json.len() > MAX_VALUE_SIZE {
         return Err(Error::ValueTooLarge { bytes: json.len() }.into());
     }
-    // What cannot be read again, such as NaN, would only show when a duplicate comes.
+    // A value that cannot be read back, such as NaN, should fail now and not when a duplicate arrives.
     serde_json::from_str::<T>(&json).map_err(|error| sqlx::Error::Encode(error.into()))?;
     Ok(json)
+}
+
+fn decode<T: DeserializeOwned>(claim: &Claim, json: &str) -> Option<T> {
+    match serde_json::from_str(json) {
+        Ok(value) => Some(value),
+        Err(error) => {
+            tracing::warn!(claim.consumer, claim.key, error = error.to_string(), "the stored value has another type");
+            None
+        }
+    }
+}
+
+/// Makes JSON independent of the connection's character set.
+fn escape_non_ascii(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len());
+    for unit in json.encode_utf16() {
+        if let Ok(ascii @ 0..128) = u8::try_from(unit) {
+            escaped.push(char::from(ascii));
+        } else {
+            // Writing to a `String` cannot fail.
+            let _ = write!(escaped, "\\u{unit:04x}");
+        }
+    }
+    escaped
 }

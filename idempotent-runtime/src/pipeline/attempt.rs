@@ -1,26 +1,26 @@
-//! Attempts to claim messages, and decides what follows an attempt that claimed none.
+//! Attempts to claim messages on a pool, and decides what follows an attempt that claimed none.
 
-use std::collections::HashSet;
 use std::time::Duration;
 
 use sqlx::Pool;
 use tokio::time::Instant;
 
 use super::commit::Claimed;
+use super::delivery::Delivery;
 use super::errors::map_claim_error;
-use super::{expiry, sequence};
-use crate::claim::Claim;
+use super::waiting::{Turn, affordable_lock_wait, back_off};
+use super::{claims, duplicates};
 use crate::error::Error;
 use crate::outcome::Outcome;
-use crate::store::guard::{ConnectionGuard, read};
-use crate::store::interface::{self, Failure, Store};
-use crate::store::timeout::{RETRY_TIMEOUT, with_timeout};
-use crate::store::token::random_token;
+use crate::store::guard::ConnectionGuard;
+use crate::store::interface::{BeginOptions, Failure, Store};
+use crate::store::rows::PrimaryKey;
+use crate::store::timeout::{DEFAULT_WAIT, RETRY_TIMEOUT, with_timeout};
 
 /// Why an attempt left nothing for the handler to do.
 pub enum Miss {
     /// Every message is a duplicate or stale.
-    NothingNew(Vec<Outcome<()>>),
+    NothingNew,
     Failed(sqlx::Error),
 }
 
@@ -32,86 +32,158 @@ impl From<sqlx::Error> for Miss {
 
 /// What follows a [`Miss`].
 pub enum Next {
-    Skip(Vec<Outcome<()>>),
+    Skip,
     Retry,
 }
 
-/// Begins a transaction and claims the messages in it.
-pub(crate) async fn try_claim<'c, DB: Store>(
-    guard: &'c mut ConnectionGuard<DB>,
-    claims: &'c [Claim],
-) -> Result<Claimed<'c, DB>, Miss> {
-    let (connection, is_clean) = guard.split();
-    let token = random_token();
-    // Sorted, so that of two batches with the same keys one waits for the other, and they do not deadlock.
-    let mut keyed = claims.iter().enumerate().filter(|(_, claim)| !claim.key.is_empty()).collect::<Vec<_>>();
-    keyed.sort_by_key(|(_, claim)| claim.identity());
-    let rows = keyed.iter().map(|(_, claim)| *claim).collect::<Vec<_>>();
-    let (mut transaction, claimed) = match claims {
-        [_] => with_timeout(DB::begin_and_claim(connection, &rows, token)).await?,
-        _ => interface::begin_and_claim(connection, &rows, token).await?,
-    };
-
-    let claimed = claimed.into_iter().collect::<HashSet<_>>();
-    let mut outcomes = vec![Outcome::Processed(()); claims.len()];
-    for ((index, _), _) in keyed.iter().zip(token..).filter(|(_, token)| !claimed.contains(token)) {
-        outcomes[*index] = Outcome::Duplicate;
-    }
-    sequence::keep_order::<DB>(&mut transaction, claims, &mut outcomes, token).await?;
-    expiry::refuse_expired::<DB>(&mut transaction, claims, &outcomes).await?;
-    if !outcomes.iter().any(Outcome::is_processed) {
-        return Err(Miss::NothingNew(outcomes));
-    }
-    Ok(Claimed { transaction, outcomes, claims, token, start: Instant::now(), is_clean })
-}
-
-/// Releases the connection after a miss, and decides whether to skip the messages, try again or fail.
-pub(crate) async fn resolve<DB: Store>(
-    pool: &Pool<DB>,
-    mut guard: ConnectionGuard<DB>,
-    claims: &[Claim],
-    miss: Miss,
+/// The attempts of one delivery, and the limits on them.
+pub struct Attempts<'p, DB: Store> {
+    pool: &'p Pool<DB>,
+    wait: Duration,
+    turn: Option<Turn>,
+    is_first: bool,
+    /// When the first attempt got its connection.
     start: Instant,
-) -> sqlx::Result<Next> {
-    let error = match miss {
-        Miss::NothingNew(outcomes) => return skip(pool, guard, claims, outcomes).await,
-        Miss::Failed(error) => error,
-    };
-    let failure = DB::classify(&error);
-    if let (Failure::UniqueViolation, [claim]) = (failure, claims)
-        && DB::fetch_claim(guard.connection(), claim).await?.is_some()
-    {
-        return skip(pool, guard, claims, vec![Outcome::Duplicate]).await;
-    }
-    // The handler has not run, so another attempt is safe.
-    let is_transient = matches!(failure, Failure::Conflict | Failure::Busy | Failure::UniqueViolation);
-    let should_retry = start.elapsed() < RETRY_TIMEOUT && (is_transient || guard.is_dead(&error).await);
-    match failure {
-        Failure::Unknown => drop(guard),
-        _ => drop(tokio::spawn(guard.clean_up())),
-    }
-    if !should_retry {
-        return Err(map_claim_error::<DB>(error, claims[0].consumer));
-    }
-    tokio::time::sleep(Duration::from_millis(10) + start.elapsed() / 8).await;
-    Ok(Next::Retry)
+    /// Where `wait` counts from. Time spent in the queue counts, and time spent getting the first connection does not.
+    waiting_since: Instant,
+    /// After a failover, every connection that was in the pool may be read-only.
+    read_only_retries: u32,
 }
 
-async fn skip<DB: Store>(
-    pool: &Pool<DB>,
-    guard: ConnectionGuard<DB>,
-    claims: &[Claim],
-    outcomes: Vec<Outcome<()>>,
-) -> sqlx::Result<Next> {
-    guard.clean_up().await?;
-    if let ([claim], [Outcome::Duplicate]) = (claims, &*outcomes)
-        && claim.index.is_none()
-        && claim.stored_fingerprint().is_some()
-        && let Some((_, Some(stored), _)) =
-            read(pool, async |connection| DB::fetch_claim(connection, claim).await).await?
-        && claim.fingerprint_conflicts_with(&stored)
-    {
-        return Err(Error::FingerprintMismatch { consumer: claim.consumer }.into());
+impl<'p, DB: Store> Attempts<'p, DB> {
+    pub(crate) fn new(pool: &'p Pool<DB>, delivery: &Delivery<'_>) -> Self {
+        let now = Instant::now();
+        let wait = delivery.wait().unwrap_or(DEFAULT_WAIT);
+        Self { pool, wait, turn: None, is_first: true, start: now, waiting_since: now, read_only_retries: pool.size() }
     }
-    Ok(Next::Skip(outcomes))
+
+    /// Gets a connection for the next attempt. The first attempt waits for its turn before that.
+    pub(crate) async fn acquire(&mut self, delivery: &Delivery<'_>) -> sqlx::Result<ConnectionGuard<DB>> {
+        if !self.is_first {
+            return ConnectionGuard::acquire(self.pool).await;
+        }
+        self.is_first = false;
+        self.turn = Turn::take(self.pool, delivery.claims, self.wait).await;
+        let guard = ConnectionGuard::acquire(self.pool).await?;
+        self.start = Instant::now();
+        if let Some(turn) = &mut self.turn {
+            self.waiting_since = self.waiting_since.max(turn.blocked_since());
+        }
+        Ok(guard)
+    }
+
+    /// Begins a transaction and claims the messages in it.
+    pub(crate) async fn try_claim<'c>(
+        &mut self,
+        guard: &'c mut ConnectionGuard<DB>,
+        delivery: &mut Delivery<'_>,
+    ) -> Result<Claimed<'c, DB>, Miss> {
+        let lock_wait = self.remaining_wait().min(affordable_lock_wait(self.pool));
+        let isolation = delivery.claims.iter().filter_map(|claim| claim.isolation).max();
+        let busy_timeout = if delivery.wait().is_some() { guard.save_busy_timeout().await? } else { None };
+        let options = BeginOptions { isolation, lock_wait, busy_timeout };
+
+        let (connection, is_clean) = guard.split();
+        let (mut transaction, inserted) = if delivery.claims.len() == 1
+            && let Some(row) = delivery.claim_row(0)
+        {
+            with_timeout(DB::begin_and_insert(connection, options, row)).await?
+        } else {
+            let mut transaction = with_timeout(DB::begin(connection, options)).await?;
+            let inserted = claims::insert::<DB>(&mut transaction, delivery, lock_wait).await?;
+            (transaction, inserted)
+        };
+        claims::decide_outcomes::<DB>(&mut transaction, delivery, inserted, lock_wait).await?;
+        self.end_turn();
+
+        if delivery.has_new_messages() { Ok(Claimed { transaction, is_clean }) } else { Err(Miss::NothingNew) }
+    }
+
+    /// Releases the connection after a miss, and decides whether to skip the messages, try again or fail.
+    pub(crate) async fn resolve(
+        &mut self,
+        mut guard: ConnectionGuard<DB>,
+        delivery: &mut Delivery<'_>,
+        miss: Miss,
+    ) -> sqlx::Result<Next> {
+        match miss {
+            Miss::NothingNew => with_timeout(DB::end_skipped(guard.connection())).await?,
+            Miss::Failed(error) => {
+                if !self.is_duplicate(&mut guard, delivery, &error).await? {
+                    return self.retry_or_fail(guard, delivery, error).await;
+                }
+                delivery.work.outcomes = vec![Outcome::Duplicate];
+            }
+        }
+        guard.release();
+        duplicates::load_originals(self.pool, delivery).await?;
+        Ok(Next::Skip)
+    }
+
+    /// Returns whether `error` is how the database reports that a single claim exists.
+    async fn is_duplicate(
+        &mut self,
+        guard: &mut ConnectionGuard<DB>,
+        delivery: &Delivery<'_>,
+        error: &sqlx::Error,
+    ) -> sqlx::Result<bool> {
+        if DB::classify(error) == Failure::UniqueViolation
+            && let [claim] = delivery.claims
+            && let Some(key) = PrimaryKey::of_claim(claim)
+        {
+            self.end_turn();
+            return with_timeout(DB::confirm_duplicate(guard.connection(), key)).await;
+        }
+        Ok(false)
+    }
+
+    /// Retries after a transient error. That is safe, because the handler has not run.
+    async fn retry_or_fail(
+        &mut self,
+        mut guard: ConnectionGuard<DB>,
+        delivery: &Delivery<'_>,
+        error: sqlx::Error,
+    ) -> sqlx::Result<Next> {
+        let failure = match DB::classify(&error) {
+            // The library rejected the message itself, so the connection is fine.
+            _ if Error::find(&error).is_some() => Failure::Refused,
+            Failure::DatabaseLocked if delivery.wait().is_some() => Failure::Busy,
+            failure => failure,
+        };
+        let has_time = self.start.elapsed() < self.wait.max(RETRY_TIMEOUT);
+        let should_retry = match failure {
+            Failure::Busy => !self.remaining_wait().is_zero(),
+            Failure::Conflict | Failure::UniqueViolation => has_time,
+            Failure::ReadOnly => has_time && self.read_only_retries > 0,
+            Failure::Unknown => has_time && guard.is_dead(&error).await,
+            _ => false,
+        };
+
+        match failure {
+            Failure::Unknown | Failure::ReadOnly => drop(guard),
+            _ => guard.abandon(),
+        }
+        if !should_retry {
+            return Err(match failure {
+                Failure::Busy => Error::InProgress { consumer: delivery.consumer() }.into(),
+                _ => map_claim_error::<DB>(error, delivery.consumer()),
+            });
+        }
+        if failure == Failure::ReadOnly {
+            self.read_only_retries -= 1;
+        } else {
+            back_off(self.start.elapsed()).await;
+        }
+        Ok(Next::Retry)
+    }
+
+    fn remaining_wait(&self) -> Duration {
+        self.wait.saturating_sub(self.waiting_since.elapsed())
+    }
+
+    fn end_turn(&mut self) {
+        if let Some(turn) = self.turn.take() {
+            turn.succeed();
+        }
+    }
 }

@@ -1,65 +1,155 @@
-//! Ends the transaction of a delivery.
+//! Ends the transaction of a delivery, and finds out what happened if it has already ended.
 
-use sqlx::Transaction;
-use tokio::time::Instant;
+use sqlx::{AssertSqlSafe, Connection as _, SqlSafeStr as _, Transaction};
 
-use crate::claim::{Claim, Position};
+use super::delivery::{Delivery, Sentinel, Verdict};
 use crate::error::Error;
-use crate::outcome::Outcome;
 use crate::store::interface::{Failure, Store};
+use crate::store::rows::NewValue;
 use crate::store::timeout::with_timeout;
-use crate::telemetry;
 
 /// An open transaction that has claimed at least one message.
 pub struct Claimed<'c, DB: Store> {
     pub(crate) transaction: Transaction<'c, DB>,
-    pub(crate) outcomes: Vec<Outcome<()>>,
-    pub(super) claims: &'c [Claim],
-    pub(super) token: i64,
-    pub(super) start: Instant,
+    /// The flag of the connection's guard.
     pub(super) is_clean: &'c mut bool,
 }
 
 impl<DB: Store> Claimed<'_, DB> {
-    /// Uses the sentinel, and commits or rolls back. Of what was to be rolled back, only a claim that may be kept is an error, in
-    /// the place of the handler's own: a redelivery would be skipped.
-    pub(crate) async fn end(mut self, commit: bool) -> sqlx::Result<Vec<Outcome<()>>> {
-        let consumer = self.claims[0].consumer;
-        telemetry::handled(consumer, self.start.elapsed());
-        let end = DB::end(&mut self.transaction, if commit { DB::COMMIT } else { DB::ROLL_BACK });
-        let Err(problem) = with_timeout(end).await else {
-            *self.is_clean = true;
-            return Ok(self.outcomes);
-        };
-        let error = match DB::classify(&problem) {
-            failure if failure == DB::SENTINEL_MISSING => match self.claim_was_committed(commit).await {
-                Ok(false) if !commit => return Ok(self.outcomes),
-                Ok(claim_kept) => Error::TransactionLost { consumer, claim_kept }.into(),
-                Err(source) => Error::CommitUnknown { consumer, source }.into(),
-            },
-            _ if !commit => return Ok(self.outcomes),
-            Failure::Unknown | Failure::Busy => Error::CommitUnknown { consumer, source: problem }.into(),
-            _ => problem,
-        };
-        Err(error)
+    /// Commits or rolls back after the handler has returned.
+    ///
+    /// After [`Verdict::Commit`], `Ok` means that the transaction that inserted the claims has committed. After
+    /// [`Verdict::RollBack`], an error means that the handler may have committed the claims itself. That error replaces
+    /// the handler's, because a redelivery would be skipped.
+    pub(crate) async fn finish(mut self, delivery: &mut Delivery<'_>, verdict: Verdict) -> sqlx::Result<()> {
+        delivery.record_handler_time();
+        delivery.sentinel = Some(Sentinel::Unverified);
+        match verdict {
+            Verdict::Commit => self.commit(delivery).await,
+            Verdict::RollBack => self.roll_back(delivery).await,
+        }
     }
 
-    /// Whether a redelivery would be skipped although the transaction is over: the handler has committed the claims.
-    async fn claim_was_committed(&mut self, commit: bool) -> sqlx::Result<bool> {
-        let connection = &mut *self.transaction;
-        DB::end(connection, DB::RESET_TRANSACTION).await?;
-        // All were claimed in one transaction, so one of them tells for all, and best one with a key.
-        let new = self.claims.iter().zip(&self.outcomes).filter(|(_, outcome)| outcome.is_processed());
-        let Some((claim, _)) = new.max_by_key(|(claim, _)| !claim.key.is_empty()) else { return Ok(false) };
-        // Another delivery may have claimed it meanwhile.
-        let is_own = |found| (self.token..).take(self.claims.len()).any(|token| token == found);
-        Ok(match &claim.position {
-            Some(Position { entity, number, .. }) if claim.key.is_empty() => {
-                let last = DB::position(connection, [claim.consumer, &claim.sender, entity]).await?;
-                // A later message leaves no trace of this one. Who returned an error has most likely committed nothing.
-                last.is_some_and(|(last, found)| is_own(found) || commit && last > *number)
+    async fn commit(&mut self, delivery: &mut Delivery<'_>) -> sqlx::Result<()> {
+        let consumer = delivery.consumer();
+        let sql = match store_values::<DB>(&mut self.transaction, delivery).await {
+            Ok(None) => DB::COMMIT.into_sql_str(),
+            Ok(Some(rest)) => AssertSqlSafe(format!("{}; {rest}; {}", DB::CHECK_SENTINEL, DB::COMMIT)).into_sql_str(),
+            Err(error) => {
+                self.roll_back(delivery).await?;
+                return Err(map_aborted::<DB>(error, consumer));
             }
-            _ => DB::fetch_claim(connection, claim).await?.is_some_and(|(found, ..)| is_own(found)),
-        })
+        };
+
+        let Err(error) = with_timeout(DB::execute_checked(&mut self.transaction, sql)).await else {
+            self.mark_ended(delivery);
+            return Ok(());
+        };
+        if is_transaction_lost::<DB>(&error) {
+            let claim_kept = self.inspect_lost(delivery, &error, Verdict::Commit).await?;
+            return Err(Error::TransactionLost { consumer, claim_kept }.into());
+        }
+        match DB::classify(&error) {
+            Failure::Unknown | Failure::Busy => Err(Error::CommitUnknown { consumer, source: error }.into()),
+            _ => Err(error),
+        }
     }
+
+    async fn roll_back(&mut self, delivery: &mut Delivery<'_>) -> sqlx::Result<()> {
+        let Err(error) = with_timeout(DB::execute_checked(&mut self.transaction, DB::ROLLBACK.into_sql_str())).await
+        else {
+            self.mark_ended(delivery);
+            return Ok(());
+        };
+        if is_transaction_lost::<DB>(&error) && self.inspect_lost(delivery, &error, Verdict::RollBack).await? {
+            return Err(Error::TransactionLost { consumer: delivery.consumer(), claim_kept: true }.into());
+        }
+        // The guard rolls back or closes the connection.
+        Ok(())
+    }
+
+    fn mark_ended(&mut self, delivery: &mut Delivery<'_>) {
+        delivery.sentinel = Some(Sentinel::Intact);
+        *self.is_clean = true;
+    }
+
+    /// Resets the connection of a lost transaction, and returns whether its claims were committed.
+    async fn inspect_lost(
+        &mut self,
+        delivery: &mut Delivery<'_>,
+        error: &sqlx::Error,
+        verdict: Verdict,
+    ) -> sqlx::Result<bool> {
+        if DB::classify(error) == DB::SENTINEL_MISSING {
+            delivery.sentinel = Some(Sentinel::Missing);
+        }
+        let inspect = async {
+            DB::execute_checked(&mut self.transaction, DB::RESET_TRANSACTION.into_sql_str()).await?;
+            claim_was_committed::<DB>(&mut self.transaction, delivery, verdict).await
+        };
+        let result = with_timeout(inspect).await;
+        result.map_err(|source| Error::CommitUnknown { consumer: delivery.consumer(), source }.into())
+    }
+}
+
+fn is_transaction_lost<DB: Store>(error: &sqlx::Error) -> bool {
+    [DB::SENTINEL_MISSING, Failure::TransactionAborted].contains(&DB::classify(error))
+}
+
+/// Translates the error that follows a failed statement whose error the handler ignored.
+pub(super) fn map_aborted<DB: Store>(error: sqlx::Error, consumer: &'static str) -> sqlx::Error {
+    match DB::classify(&error) {
+        Failure::TransactionAborted => Error::TransactionLost { consumer, claim_kept: false }.into(),
+        _ => error,
+    }
+}
+
+/// Returns whether the transaction has ended, as far as that can be told without a network round trip.
+pub(crate) async fn has_ended<DB: Store>(connection: &mut DB::Connection) -> bool {
+    if DB::IS_EMBEDDED {
+        with_timeout(DB::execute(connection, DB::CHECK_SENTINEL.into_sql_str())).await.is_err()
+    } else {
+        !connection.is_in_transaction()
+    }
+}
+
+/// Stores the values for replay. See [`Store::store_values`] for the result.
+pub(super) async fn store_values<DB: Store>(
+    connection: &mut DB::Connection,
+    delivery: &Delivery<'_>,
+) -> sqlx::Result<Option<String>> {
+    let mut values = Vec::new();
+    for (index, json) in &delivery.work.values {
+        if let Some(row) = delivery.claim_row(*index) {
+            values.push(NewValue { primary_key: row.primary_key, token: row.token, json });
+        }
+    }
+    if values.is_empty() {
+        return Ok(None);
+    }
+    with_timeout(DB::store_values(connection, &values, delivery.scope.as_ref())).await
+}
+
+/// Returns whether a transaction that ended early committed its claims, so that a redelivery would be skipped.
+///
+/// One row answers for all, because they share the transaction. Its token tells it from a row that another delivery has
+/// written since.
+pub(super) async fn claim_was_committed<DB: Store>(
+    connection: &mut DB::Connection,
+    delivery: &Delivery<'_>,
+    verdict: Verdict,
+) -> sqlx::Result<bool> {
+    let claim = delivery.new_messages().find_map(|index| delivery.claim_row(index));
+    if let Some(claim) = claim {
+        let stored = DB::fetch_claim(connection, claim.primary_key).await?;
+        return Ok(stored.is_some_and(|stored| stored.token == claim.token));
+    }
+
+    let Some(position) = delivery.new_messages().last().and_then(|index| delivery.position_row(index)) else {
+        return Ok(false);
+    };
+    let Some(stored) = DB::fetch_position(connection, position.primary_key).await? else { return Ok(false) };
+    // A later message overwrites the token. In that case, assume that a handler that failed committed nothing.
+    let is_overtaken = stored.number_comparable_to(&position) > position.number;
+    Ok(stored.token == position.token || (is_overtaken && verdict == Verdict::Commit))
 }

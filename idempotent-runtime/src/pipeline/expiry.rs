@@ -1,36 +1,39 @@
 //! Checks `occurred_at` against the database's clock.
 
+use super::delivery::Delivery;
 use crate::claim::Claim;
 use crate::error::Error;
-use crate::outcome::Outcome;
 use crate::store::interface::Store;
+use crate::store::timeout::with_timeout;
 
-/// A day, in microseconds.
-const DAY: i64 = 24 * 60 * 60 * 1_000_000;
+/// How far a producer's clock may be ahead: a day, in microseconds.
+const MAX_CLOCK_SKEW: i64 = 24 * 60 * 60 * 1_000_000;
 
-/// Refuses messages that may have been processed and purged.
-pub(super) async fn refuse_expired<DB: Store>(
+/// Fails if a message that would run is too old, or would move its entity far into the future.
+pub(super) async fn check_timestamps<DB: Store>(
     connection: &mut DB::Connection,
-    claims: &[Claim],
-    outcomes: &[Outcome<()>],
+    delivery: &Delivery<'_>,
 ) -> sqlx::Result<()> {
-    let new = claims.iter().zip(outcomes).filter(|(_, outcome)| outcome.is_processed());
-    // Positions are never purged.
-    let keyed = new.filter(|(claim, _)| !claim.key.is_empty());
-    let dated = keyed.filter_map(|(claim, _)| Some((claim, claim.occurred_at?))).collect::<Vec<_>>();
-    if dated.is_empty() {
+    if delivery.new_messages().all(|index| delivery.claims[index].occurred_at.is_none()) {
         return Ok(());
     }
-    let now = DB::number(connection, DB::NOW).await?;
-    if let Some((claim, _)) = dated.iter().find(|(_, time)| *time > now.saturating_add(DAY)) {
-        tracing::warn!(
-            claim.consumer,
-            claim.key,
-            "the message says that it comes from the future: seconds or milliseconds?"
-        );
+    let now = with_timeout(DB::now(connection)).await?;
+    delivery.new_messages().try_for_each(|index| check_timestamp(&delivery.claims[index], now))
+}
+
+fn check_timestamp(claim: &Claim, now: i64) -> sqlx::Result<()> {
+    let Claim { consumer, index, occurred_at: Some(occurred_at), .. } = *claim else { return Ok(()) };
+
+    if occurred_at > now.saturating_add(MAX_CLOCK_SKEW) {
+        if claim.position.is_some() {
+            return Err(Error::FutureTimestamp { consumer, index }.into());
+        }
+        tracing::warn!(claim.consumer, claim.key, "`occurred_at` is more than a day in the future; check its unit");
     }
-    match dated.into_iter().find(|(claim, time)| *time < now.saturating_sub(claim.retention_micros())) {
-        Some((Claim { consumer, index, .. }, _)) => Err(Error::Expired { consumer, index: *index }.into()),
-        None => Ok(()),
+
+    // A message without a key cannot expire, because positions are never purged.
+    if !claim.key.is_empty() && occurred_at < now.saturating_sub(claim.retention_micros()) {
+        return Err(Error::Expired { consumer, index }.into());
     }
+    Ok(())
 }

@@ -1,11 +1,13 @@
 //! Keeps connections in an unknown state out of the pool.
 
+use std::time::Duration;
+
 use sqlx::pool::PoolConnection;
 use sqlx::{Connection as _, Pool};
 use tokio::time::{Instant, timeout};
 
 use super::interface::{Failure, Store};
-use super::timeout::{CLEANUP_TIMEOUT, RETRY_TIMEOUT};
+use super::timeout::{CLEANUP_TIMEOUT, RETRY_TIMEOUT, with_timeout};
 
 /// A pooled connection that is recovered or closed on drop, unless it was marked clean.
 ///
@@ -16,11 +18,12 @@ pub struct ConnectionGuard<DB: Store> {
     /// `None` only while the guard is being dropped.
     connection: Option<PoolConnection<DB>>,
     is_clean: bool,
+    busy_timeout: Option<Duration>,
 }
 
 impl<DB: Store> ConnectionGuard<DB> {
     pub(crate) async fn acquire(pool: &Pool<DB>) -> sqlx::Result<Self> {
-        Ok(Self { connection: Some(pool.acquire().await?), is_clean: false })
+        Ok(Self { connection: Some(pool.acquire().await?), is_clean: false, busy_timeout: None })
     }
 
     pub(crate) fn connection(&mut self) -> &mut DB::Connection {
@@ -47,30 +50,44 @@ impl<DB: Store> ConnectionGuard<DB> {
         !matches!(ping, Ok(Ok(())))
     }
 
-    /// Ends a transaction that claimed nothing, and returns the connection to the pool.
-    ///
-    /// On success, the commits this connection observed are durable.
-    pub(crate) async fn clean_up(mut self) -> sqlx::Result<()> {
-        if let Some(sql) = DB::CLEAN_UP {
-            DB::end(self.connection(), sql).await?;
-        }
-        self.release();
-        Ok(())
+    /// Reads [`Store::busy_timeout`], and restores it later if the connection is not released clean.
+    pub(crate) async fn save_busy_timeout(&mut self) -> sqlx::Result<Option<Duration>> {
+        self.busy_timeout = with_timeout(DB::busy_timeout(self.connection())).await?;
+        Ok(self.busy_timeout)
+    }
+
+    /// Ends a failed claim attempt in the background, and then returns the connection to the pool.
+    pub(crate) fn abandon(mut self) {
+        tokio::spawn(async move {
+            let has_ended = with_timeout(DB::abandon(self.connection())).await.is_ok();
+            if has_ended && self.busy_timeout.is_none() {
+                self.release();
+            }
+        });
     }
 }
 
 impl<DB: Store> Drop for ConnectionGuard<DB> {
     fn drop(&mut self) {
-        if self.is_clean {
-            return;
+        if !self.is_clean
+            && let Some(connection) = self.connection.take()
+        {
+            tokio::spawn(recover_or_close(connection, self.busy_timeout));
         }
-        let Some(mut connection) = self.connection.take() else { return };
-        tokio::spawn(async move {
-            let is_reusable = timeout(CLEANUP_TIMEOUT, DB::recover(&mut connection)).await;
-            if is_reusable != Ok(true) {
-                connection.close_on_drop();
-            }
-        });
+    }
+}
+
+async fn recover_or_close<DB: Store>(mut connection: PoolConnection<DB>, busy_timeout: Option<Duration>) {
+    let is_reusable = async {
+        if let Some(original) = busy_timeout
+            && DB::set_busy_timeout(&mut connection, original).await.is_err()
+        {
+            return false;
+        }
+        DB::recover(&mut connection).await
+    };
+    if timeout(CLEANUP_TIMEOUT, is_reusable).await != Ok(true) {
+        connection.close_on_drop();
     }
 }
 
@@ -85,7 +102,7 @@ pub(crate) async fn read<DB: Store, T>(
     loop {
         let mut guard = ConnectionGuard::acquire(pool).await?;
         let result = async { query.clone()(&mut *guard.connection().begin().await?).await };
-        match result.await {
+        match with_timeout(result).await {
             Ok(value) => {
                 guard.release();
                 return Ok(value);

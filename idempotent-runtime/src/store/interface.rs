@@ -1,176 +1,220 @@
-//! What differs between databases: a few statements, and what their errors mean.
+//! The operations that each database implements.
 
-use std::future::Future;
+use std::time::Duration;
 
-use sqlx::{Connection as _, SqlSafeStr as _, Transaction};
+use sqlx::{SqlSafeStr, SqlStr, Transaction};
 
-use crate::claim::Claim;
+use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition};
+use crate::options::Isolation;
 
-/// What an error of the database means for a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Failure {
-    /// Transactions were in each other's way, and this one was rolled back: the same again may succeed at once.
-    Conflict,
-    /// The wait for another transaction took too long, or a COMMIT did.
-    Busy,
-    /// A unique key refuses the row: the message was claimed before, if there is a claim on it.
-    UniqueViolation,
-    /// A table or a column is not there.
-    MissingTable,
-    /// The transaction of the claim is over, or can only be rolled back.
-    TransactionAborted,
-    /// The database refuses, and has done nothing.
-    Refused,
-    /// There is no answer that says what was done.
-    Unknown,
-}
-
-/// Token, fingerprint and value of a claim.
-pub(crate) type StoredClaim = (i64, Option<Vec<u8>>, Option<String>);
-
-/// The answer of a database, which can be awaited on any thread.
+/// A `Send` future that resolves to a database's reply.
 pub trait Reply<T>: Future<Output = sqlx::Result<T>> + Send {}
 
 impl<T, F: Future<Output = sqlx::Result<T>> + Send> Reply<T> for F {}
 
-/// What this crate asks of a database.
-///
-/// A transaction that claims also opens a cursor (PostgreSQL) or a savepoint: the sentinel. It disappears with the
-/// transaction. The last request uses the sentinel first and then commits, so it fails if the transaction was lost, and
-/// commits nothing.
-pub trait Store: sqlx::Database {
-    /// Begins a transaction and leaves the sentinel.
-    const BEGIN: &'static str;
-    /// How the next two fail where the sentinel is gone.
-    const SENTINEL_MISSING: Failure = Failure::TransactionAborted;
-    /// Uses the sentinel and commits, in one request that fails where the sentinel is gone.
-    const COMMIT: &'static str;
-    /// Uses the sentinel and rolls back. If it fails, the handler may have committed.
-    const ROLL_BACK: &'static str;
-    /// Ends what a transaction may have left on its connection, and makes what it has seen of others last.
-    const CLEAN_UP: Option<&'static str> = None;
-    /// Ends what is left of a lost transaction, so that the next requests see what is committed.
-    const RESET_TRANSACTION: &'static str;
-    /// Reads token, fingerprint and value of a claim, by consumer, sender and key.
-    const FETCH_CLAIM: &'static str =
-        "SELECT token, fingerprint, value FROM processed_messages WHERE consumer = $1 AND sender = $2 AND key = $3";
-    /// Stores the value of a claim.
-    const STORE: &'static str =
-        "UPDATE processed_messages SET value = $1 WHERE consumer = $2 AND sender = $3 AND key = $4";
-    /// Deletes a claim.
-    const DELETE_CLAIM: &'static str =
-        "DELETE FROM processed_messages WHERE consumer = $1 AND sender = $2 AND key = $3";
-    /// Reads number and token of a position, by consumer, sender and entity.
-    const POSITION: &'static str =
-        "SELECT number, token FROM processed_messages_positions WHERE consumer = $1 AND sender = $2 AND entity = $3";
-    /// Microseconds since 1970.
-    const NOW: &'static str;
-    /// Deletes a batch of expired claims.
-    const PURGE: &'static str;
+/// The meaning of an error from one of the library's own statements.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// A deadlock or serialization failure rolled the transaction back. An immediate retry may succeed.
+    Conflict,
+    /// The statement timed out waiting for another transaction.
+    Busy,
+    /// Another connection holds SQLite's write lock.
+    DatabaseLocked,
+    /// A unique index rejected the row.
+    UniqueViolation,
+    /// A table or column does not exist.
+    MissingTable,
+    /// A cursor or savepoint does not exist, because its transaction has ended.
+    TransactionEnded,
+    /// A failed statement aborted the transaction, which can only be rolled back.
+    TransactionAborted,
+    /// The connection cannot write, as after a failover.
+    ReadOnly,
+    /// The database rejected the statement for another reason.
+    Refused,
+    /// There is no reply that says whether the statement took effect.
+    Unknown,
+}
 
-    /// Begins a transaction and claims a message in it, if it has a key. If it is a duplicate, the transaction is of no
-    /// more use.
-    fn begin_and_claim<'c>(
+/// How to begin the transaction of a delivery.
+#[derive(Clone, Copy)]
+pub struct BeginOptions {
+    pub isolation: Option<Isolation>,
+    /// How long a statement may wait for another transaction.
+    pub lock_wait: Duration,
+    /// The connection's own [`Store::busy_timeout`], if `lock_wait` overrides it.
+    pub busy_timeout: Option<Duration>,
+}
+
+/// The result of inserting claims.
+#[derive(Default)]
+pub struct Inserted {
+    /// The tokens of the claims that did not exist yet.
+    pub tokens: Vec<i64>,
+    pub scope: Option<Scope>,
+}
+
+/// The PostgreSQL settings under which claims were inserted. A handler may change them with `SET LOCAL`.
+pub struct Scope {
+    pub role: String,
+    pub search_path: String,
+}
+
+/// The SQL and the error codes of one database.
+///
+/// # The sentinel
+///
+/// A delivery's transaction starts by creating a *sentinel*: a cursor (PostgreSQL) or a savepoint named
+/// `idempotent_claim`, which disappears when the transaction ends. The last request uses the sentinel and then commits.
+/// If the transaction was lost in between, that request fails and commits nothing.
+pub trait Store: sqlx::Database {
+    /// The most rows that one call may be given.
+    const MAX_ROWS: usize = 1000;
+    /// How long a statement waits for a lock while the pool is short of connections.
+    const SHORT_LOCK_WAIT: Duration = Duration::from_millis(50);
+    /// Whether the database runs in this process, so that a statement costs no network round trip.
+    const IS_EMBEDDED: bool = false;
+    /// Whether statements autocommit once the delivery's transaction has ended.
+    const AUTOCOMMITS_AFTER_END: bool = true;
+
+    /// Fails if the sentinel is missing, and leaves it in place otherwise.
+    const CHECK_SENTINEL: &'static str = "RELEASE SAVEPOINT idempotent_claim; SAVEPOINT idempotent_claim";
+    /// How a statement fails if its cursor or savepoint is missing.
+    const SENTINEL_MISSING: Failure = Failure::TransactionEnded;
+    /// Uses the sentinel and commits.
+    const COMMIT: &'static str;
+    /// Uses the sentinel and rolls back.
+    const ROLLBACK: &'static str;
+    /// Ends what remains of a lost transaction, so that the next statement sees committed data.
+    const RESET_TRANSACTION: &'static str;
+    /// The query that ends each request given to [`execute_checked`](Self::execute_checked).
+    const REPLY_MARKER: &'static str = "SELECT 'idempotent_claim'";
+
+    /// Begins a transaction and creates the sentinel.
+    fn begin(connection: &mut Self::Connection, options: BeginOptions) -> impl Reply<Transaction<'_, Self>>;
+
+    /// Begins a transaction and inserts one claim.
+    ///
+    /// A store may report a duplicate as [`Failure::UniqueViolation`]. It then implements
+    /// [`confirm_duplicate`](Self::confirm_duplicate).
+    fn begin_and_insert<'c>(
         connection: &'c mut Self::Connection,
-        claims: &[&Claim],
-        token: i64,
-    ) -> impl Reply<(Transaction<'c, Self>, Vec<i64>)> {
-        begin_and_claim(connection, claims, token)
+        options: BeginOptions,
+        claim: NewClaim<'_>,
+    ) -> impl Reply<(Transaction<'c, Self>, Inserted)> {
+        async move {
+            let mut transaction = Self::begin(connection, options).await?;
+            let inserted = Self::insert_claims(&mut transaction, &[claim], options.lock_wait).await?;
+            Ok((transaction, inserted))
+        }
     }
 
-    /// Claims messages in an open transaction, and waits for others that hold a claim, though not for ever. The rows
-    /// get the tokens `token`, `token + 1` and so on; those of the rows that are new come back.
-    fn claim(connection: &mut Self::Connection, claims: &[&Claim], token: i64) -> impl Reply<Vec<i64>>;
+    /// Returns whether a unique violation came from this claim, and not from an index that the application added.
+    /// If so, it also does the work of [`end_skipped`](Self::end_skipped).
+    fn confirm_duplicate(_connection: &mut Self::Connection, _claim: PrimaryKey<'_>) -> impl Reply<bool> {
+        async { Ok(false) }
+    }
 
-    /// Moves the entity of a message on to its number; `false` if it is there already. It waits as
-    /// [`claim`](Self::claim) does.
-    fn advance(connection: &mut Self::Connection, claim: &Claim, token: i64) -> impl Reply<bool>;
+    /// Ends a transaction that found no new message. On success, the commits this connection observed are durable.
+    fn end_skipped(connection: &mut Self::Connection) -> impl Reply<()> {
+        Self::abandon(connection)
+    }
 
-    fn fetch_claim(connection: &mut Self::Connection, claim: &Claim) -> impl Reply<Option<StoredClaim>>;
+    /// Ends a transaction in which the handler never ran.
+    fn abandon(connection: &mut Self::Connection) -> impl Reply<()> {
+        Self::execute_checked(connection, Self::RESET_TRANSACTION.into_sql_str())
+    }
 
-    fn store(connection: &mut Self::Connection, claim: &Claim, value: &str) -> impl Reply<()>;
-
-    fn delete_claim(connection: &mut Self::Connection, claim: &Claim) -> impl Reply<()>;
-
-    /// Number and token of a position, by consumer, sender and entity.
-    fn position(connection: &mut Self::Connection, place: [&str; 3]) -> impl Reply<Option<(i64, i64)>>;
-
-    /// Asks for a number, such as [`NOW`](Self::NOW).
-    fn number(connection: &mut Self::Connection, sql: &'static str) -> impl Reply<i64>;
-
-    /// Sends statements in one request, and says how many rows they changed.
-    fn execute(connection: &mut Self::Connection, sql: &'static str) -> impl Reply<u64>;
-
-    /// Sends one of the constants that end something. The last row of its reply says `idempotent_claim`: if the handler
-    /// dropped a query or a ping half way, sqlx may read the reply to an earlier request instead.
-    fn end(connection: &mut Self::Connection, sql: &'static str) -> impl Reply<()>;
-
-    /// Waits until the connection of a dropped delivery has ended what was under way; whether it can go back to the
-    /// pool.
+    /// Waits for a cancelled or failed delivery to end on the server. Returns whether the connection can be reused.
     fn recover(connection: &mut Self::Connection) -> impl Future<Output = bool> + Send;
 
-    fn classify(error: &sqlx::Error) -> Failure;
-}
+    /// Creates a savepoint in the caller's transaction. Returns `false` if there is no usable transaction.
+    fn create_savepoint(connection: &mut Self::Connection, name: &str) -> impl Reply<bool>;
 
-/// Begins, and claims with a request of its own.
-pub(crate) async fn begin_and_claim<'c, DB: Store>(
-    connection: &'c mut DB::Connection,
-    claims: &[&Claim],
-    token: i64,
-) -> sqlx::Result<(Transaction<'c, DB>, Vec<i64>)> {
-    let mut transaction = connection.begin_with(DB::BEGIN.into_sql_str()).await?;
-    let mut claimed = vec![];
-    // SQLite binds 32,766 values in a statement at most, and MySQL may be set to take 1 MiB.
-    for (claims, token) in claims.chunks(1000).zip((token..).step_by(1000)) {
-        claimed.extend(DB::claim(&mut transaction, claims, token).await?);
+    /// Ensures that when the caller's transaction commits, the commits it observed are durable too.
+    fn sync_on_commit(_connection: &mut Self::Connection) -> impl Reply<()> {
+        async { Ok(()) }
     }
-    Ok((transaction, claimed))
-}
 
-/// The functions that run the statements above. sqlx's traits would ask for ten bounds to write them once for all
-/// databases.
-#[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
-macro_rules! run_statements {
-    ($connection:ty) => {
-        async fn fetch_claim(connection: &mut $connection, claim: &Claim) -> sqlx::Result<Option<StoredClaim>> {
-            let query = sqlx::query_as(Self::FETCH_CLAIM).bind(claim.consumer).bind(&claim.sender).bind(&claim.key);
-            query.fetch_optional(connection).await
-        }
+    /// Returns how long the connection waits for locks, if that cannot be set for a single statement.
+    fn busy_timeout(_connection: &mut Self::Connection) -> impl Reply<Option<Duration>> {
+        async { Ok(None) }
+    }
 
-        async fn store(connection: &mut $connection, claim: &Claim, value: &str) -> sqlx::Result<()> {
-            let query = sqlx::query(Self::STORE).bind(value).bind(claim.consumer).bind(&claim.sender).bind(&claim.key);
-            query.execute(connection).await.map(drop)
-        }
+    /// Restores the value of [`busy_timeout`](Self::busy_timeout).
+    fn set_busy_timeout(_connection: &mut Self::Connection, _timeout: Duration) -> impl Reply<()> {
+        async { Ok(()) }
+    }
 
-        async fn delete_claim(connection: &mut $connection, claim: &Claim) -> sqlx::Result<()> {
-            let query = sqlx::query(Self::DELETE_CLAIM).bind(claim.consumer).bind(&claim.sender).bind(&claim.key);
-            query.execute(connection).await.map(drop)
-        }
+    /// Inserts the claims that do not exist, in order. It waits up to `lock_wait` for each uncommitted one.
+    fn insert_claims(
+        connection: &mut Self::Connection,
+        claims: &[NewClaim<'_>],
+        lock_wait: Duration,
+    ) -> impl Reply<Inserted>;
 
-        async fn position(connection: &mut $connection, place: [&str; 3]) -> sqlx::Result<Option<(i64, i64)>> {
-            let [consumer, sender, entity] = place;
-            let query = sqlx::query_as(Self::POSITION).bind(consumer).bind(sender).bind(entity);
-            query.fetch_optional(connection).await
-        }
+    /// Reads a claim without waiting for other transactions.
+    fn fetch_claim(connection: &mut Self::Connection, claim: PrimaryKey<'_>) -> impl Reply<Option<StoredClaim>>;
 
-        async fn number(connection: &mut $connection, sql: &'static str) -> sqlx::Result<i64> {
-            sqlx::query_scalar(sql).fetch_one(connection).await
-        }
+    /// Reads claims that an insert has reported as duplicates, in any order.
+    fn fetch_duplicates(connection: &mut Self::Connection, claims: &[PrimaryKey<'_>]) -> impl Reply<Vec<StoredClaim>>;
 
-        async fn execute(connection: &mut $connection, sql: &'static str) -> sqlx::Result<u64> {
-            Ok(sqlx::raw_sql(sql).execute(connection).await?.rows_affected())
-        }
+    fn delete_claims(connection: &mut Self::Connection, claims: &[PrimaryKey<'_>]) -> impl Reply<()>;
 
-        async fn end(connection: &mut $connection, sql: &'static str) -> sqlx::Result<()> {
-            use sqlx::Row as _;
+    /// Stores values for replay. If it returns SQL, the caller must run that to finish the job.
+    fn store_values(
+        connection: &mut Self::Connection,
+        values: &[NewValue<'_>],
+        scope: Option<&Scope>,
+    ) -> impl Reply<Option<String>>;
 
-            let rows = sqlx::raw_sql(sql).fetch_all(connection).await?;
-            match rows.last().map(|row| row.try_get::<&str, _>(0)) {
-                Some(Ok("idempotent_claim")) => Ok(()),
-                _ => Err(sqlx::Error::Protocol("the reply belongs to an earlier request".to_owned())),
+    /// Locks a position, and writes it if it [follows](NewPosition::follows) the stored one. Returns whether it did.
+    fn advance_position(
+        connection: &mut Self::Connection,
+        position: NewPosition<'_>,
+        lock_wait: Duration,
+    ) -> impl Reply<bool>;
+
+    /// Locks positions in order, inserting those that do not exist. Returns all of them, in any order.
+    fn lock_positions(
+        connection: &mut Self::Connection,
+        positions: &[NewPosition<'_>],
+        lock_wait: Duration,
+    ) -> impl Reply<Vec<StoredPosition>>;
+
+    /// Overwrites positions that this transaction has locked.
+    fn update_positions(connection: &mut Self::Connection, positions: &[NewPosition<'_>]) -> impl Reply<()>;
+
+    fn fetch_position(
+        connection: &mut Self::Connection,
+        position: PrimaryKey<'_>,
+    ) -> impl Reply<Option<StoredPosition>>;
+
+    fn delete_positions(connection: &mut Self::Connection, positions: &[PrimaryKey<'_>]) -> impl Reply<()>;
+
+    /// Deletes a limited number of expired claims in a transaction of its own, and returns that number.
+    fn purge_batch(connection: &mut Self::Connection) -> impl Reply<u64>;
+
+    /// Reads the database's clock, in microseconds since 1970.
+    fn now(connection: &mut Self::Connection) -> impl Reply<i64>;
+
+    /// Sends statements in one request, and returns the first column of the last row if it is text.
+    fn execute(connection: &mut Self::Connection, sql: SqlStr) -> impl Reply<Option<String>>;
+
+    /// Sends statements whose last row is `idempotent_claim`, and checks that this row arrives.
+    ///
+    /// If the handler cancelled a ping or a `COPY`, sqlx reads each reply one request late. Without the check, the reply
+    /// to an earlier request would pass for a successful commit.
+    fn execute_checked(connection: &mut Self::Connection, sql: SqlStr) -> impl Reply<()> {
+        async {
+            match Self::execute(connection, sql).await?.as_deref() {
+                Some("idempotent_claim") => Ok(()),
+                _ => Err(sqlx::Error::Protocol("received the reply to an earlier request".to_owned())),
             }
         }
-    };
+    }
+
+    /// Classifies an error by its SQLSTATE or error number.
+    fn classify(error: &sqlx::Error) -> Failure;
 }
-#[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
-pub(crate) use run_statements;

@@ -6,6 +6,7 @@ pub(crate) mod interface;
 mod mysql;
 #[cfg(feature = "postgres")]
 mod postgres;
+pub(crate) mod rows;
 pub(crate) mod schema;
 pub(crate) mod snapshot;
 #[cfg(feature = "sqlite")]

@@ -6,8 +6,14 @@ use std::time::Duration;
 /// How long an operation is retried after conflicts, or on connections that died in the pool.
 pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long the connection of a cancelled delivery may take to recover before it is closed. This is longer than a
-/// statement waits for a lock.
+/// How long a delivery waits for a concurrent one, unless its claim sets `wait`.
+pub(crate) const DEFAULT_WAIT: Duration = Duration::from_secs(5);
+
+/// The longest that one statement waits for a lock. A longer `wait` takes several attempts.
+pub(crate) const MAX_LOCK_WAIT: Duration = Duration::from_secs(5);
+
+/// How long the connection of a cancelled delivery may take to recover before it is closed. This is longer than
+/// [`MAX_LOCK_WAIT`].
 pub(crate) const CLEANUP_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// How long the database may take to reply.

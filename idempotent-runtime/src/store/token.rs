@@ -2,8 +2,11 @@
 
 use std::hash::{BuildHasher as _, RandomState};
 
-/// A random number. The rows of a delivery get this one and those that follow; two free bits keep them from
-/// overflowing. The standard library seeds its hashers from the operating system.
+/// Marks a position that was upgraded from storage format 1, which counted timestamps in nanoseconds.
+pub(crate) const FORMAT_1_TOKEN: i64 = -1;
+
+/// Returns a random, non-negative token for a delivery's first claim. Later claims count up from it.
 pub(crate) fn random_token() -> i64 {
-    i64::try_from(RandomState::new().hash_one(()) >> 2).unwrap_or_default()
+    // The standard library seeds its hashers from the operating system. Two spare bits leave room to count up.
+    (RandomState::new().hash_one(()) >> 2).cast_signed()
 }

@@ -1,0 +1,207 @@
+//! The statements for claims and positions on MySQL and MariaDB.
+//!
+//! A request of several statements cannot have parameters, so most of these contain their values as literals.
+
+use std::time::Duration;
+
+use super::dialect::{
+    MARIADB_BEGIN_BLOCK, MARIADB_END_BLOCK, MYSQL_RESTORE_WAIT, mariadb_limit_wait, mariadb_only, mysql_limit_wait,
+    mysql_only,
+};
+use crate::key::to_hex;
+use crate::options::{Isolation, Ties};
+use crate::store::interface::BeginOptions;
+use crate::store::rows::{NewClaim, NewPosition, PrimaryKey};
+use crate::store::token::FORMAT_1_TOKEN;
+
+/// A deadlock ends the transaction. With autocommit on, each later statement of the handler would commit by itself.
+const DISABLE_AUTOCOMMIT: &str = "SET @idempotent_autocommit = @@autocommit, autocommit = 0";
+
+pub(super) const RESTORE_AUTOCOMMIT: &str = "SET autocommit = coalesce(@idempotent_autocommit, 1)";
+
+pub(super) const FETCH_CLAIM: &str = "
+    SELECT consumer, sender, `key`, token, fingerprint, value FROM processed_messages FORCE INDEX (PRIMARY)
+    WHERE consumer = CONVERT(? USING ascii) AND sender = CONVERT(? USING ascii) AND `key` = CONVERT(? USING ascii)";
+
+pub(super) const STORE_VALUE: &str = "
+    UPDATE processed_messages SET value = ?
+    WHERE consumer = CONVERT(? USING ascii) AND sender = CONVERT(? USING ascii) AND `key` = CONVERT(? USING ascii)
+        AND token = ?";
+
+pub(super) const FETCH_POSITION: &str = "
+    SELECT consumer, sender, entity, number, token FROM processed_messages_positions
+    WHERE consumer = CONVERT(? USING ascii) AND sender = CONVERT(? USING ascii) AND entity = CONVERT(? USING ascii)";
+
+/// Under `READ COMMITTED` this locks the rows that it deletes, and no gap that a new claim could fall into. The
+/// `SET_VAR` hint is MySQL's way to lift `sql_safe_updates`.
+pub(super) const PURGE: &str = concat!(
+    "ROLLBACK;
+    SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+    START TRANSACTION; ",
+    mariadb_only!("SET STATEMENT sql_safe_updates = 0 FOR"),
+    " DELETE /*+ SET_VAR(sql_safe_updates = 0) */ claim FROM (
+        SELECT consumer, sender, `key` FROM processed_messages FORCE INDEX (expires_at)
+        WHERE expires_at < UTC_TIMESTAMP(6)
+        ORDER BY expires_at LIMIT 500
+        FOR UPDATE SKIP LOCKED
+    ) AS expired STRAIGHT_JOIN processed_messages AS claim FORCE INDEX (PRIMARY)
+        ON claim.consumer = expired.consumer AND claim.sender = expired.sender AND claim.`key` = expired.`key`;
+    COMMIT"
+);
+
+pub(super) fn begin(options: BeginOptions) -> String {
+    format!("{DISABLE_AUTOCOMMIT}; {}", start_transaction(options.isolation))
+}
+
+/// Begins a transaction and inserts one claim in the same request. A duplicate makes the request fail.
+///
+/// MariaDB does not wait here; the pipeline retries instead. A transaction that waits for a row that is then rolled back
+/// locks the gap around it, and messages with neighbouring keys would wait for its handler.
+pub(super) fn begin_and_insert(options: BeginOptions, claim: NewClaim<'_>) -> String {
+    let mysql_limit_wait = mysql_limit_wait(options.lock_wait);
+    let mariadb_no_wait = mariadb_limit_wait(Duration::ZERO);
+    let into_claims = into_claims(&[claim]);
+    let mut start = start_transaction(options.isolation);
+    if options.lock_wait < Duration::from_secs(1) {
+        start = format!("{}; {start}", mysql_fail_if_locked(claim.primary_key));
+    }
+    format!(
+        "{MARIADB_BEGIN_BLOCK} {DISABLE_AUTOCOMMIT} {mysql_limit_wait}; \
+         {start}; \
+         {mariadb_no_wait} INSERT {into_claims}; \
+         {MYSQL_RESTORE_WAIT} {MARIADB_END_BLOCK}"
+    )
+}
+
+fn start_transaction(isolation: Option<Isolation>) -> String {
+    const START: &str = "START TRANSACTION; SAVEPOINT idempotent_claim";
+    match isolation {
+        // SET TRANSACTION fails in an open transaction, which START TRANSACTION would commit anyway.
+        Some(level) => format!("COMMIT; SET TRANSACTION ISOLATION LEVEL {}; {START}", level.as_sql()),
+        None => START.to_owned(),
+    }
+}
+
+/// Fails at once if another transaction holds the claim, which MySQL's `INSERT` cannot do. Starting the transaction
+/// afterwards releases the gap lock that this takes.
+fn mysql_fail_if_locked(key: PrimaryKey<'_>) -> String {
+    // Always hexadecimal, because `*/` in a literal would end the comment on MariaDB.
+    let key = [key.consumer, key.sender, key.name].map(hex_literal).join(", ");
+    let probe = format!(
+        mysql_only!(
+            "+ (SELECT count(*) FROM processed_messages WHERE (consumer, sender, `key`) = ({}) FOR SHARE NOWAIT)"
+        ),
+        key
+    );
+    format!("SET @idempotent_probe = 0 {probe}")
+}
+
+/// Inserts the claims that do not exist, and selects their number. Unlike an upsert, `IGNORE` takes no exclusive lock on
+/// the existing ones.
+pub(super) fn insert_claims(claims: &[NewClaim<'_>]) -> String {
+    format!("INSERT IGNORE {}; SELECT ROW_COUNT()", into_claims(claims))
+}
+
+/// This is a locking read, because a plain one misses claims that were committed after the transaction's snapshot.
+pub(super) fn fetch_latest_claims(claims: &[PrimaryKey<'_>], value_column: &str) -> String {
+    format!(
+        "SELECT consumer, sender, `key`, token, fingerprint, {value_column} FROM processed_messages FORCE INDEX (PRIMARY) \
+         WHERE (consumer, sender, `key`) IN ({}) LOCK IN SHARE MODE",
+        key_list(claims)
+    )
+}
+
+/// Deletes rows by primary key. Only the multi-table form takes an index hint, and a scan would lock every row.
+pub(super) fn delete(table: &str, name_column: &str, keys: &[PrimaryKey<'_>]) -> String {
+    format!(
+        "DELETE {table} FROM {table} FORCE INDEX (PRIMARY) WHERE (consumer, sender, {name_column}) IN ({})",
+        key_list(keys)
+    )
+}
+
+const MARIADB_RETURN_POSITIONS: &str = mariadb_only!("RETURNING consumer, sender, entity, number, token");
+
+pub(super) fn advance_position(position: NewPosition<'_>) -> String {
+    let NewPosition { number, token, format_1_divisor, .. } = position;
+    let operator = match position.ties {
+        Ties::Skip => "<",
+        Ties::Run => "<=",
+    };
+    let last = format!("IF(token = {FORMAT_1_TOKEN}, number DIV {format_1_divisor}, number)");
+    // Assignments run from left to right, so the later ones see the new token.
+    let advances = format!("token = {token} OR {last} {operator} {number}");
+    format!(
+        "INSERT {} ON DUPLICATE KEY UPDATE \
+             token = IF({advances}, {token}, token), \
+             updated_at = IF({advances}, UTC_TIMESTAMP(6), updated_at), \
+             number = IF({advances}, {number}, number) \
+         {MARIADB_RETURN_POSITIONS}",
+        into_positions(&[position])
+    )
+}
+
+pub(super) fn lock_positions(positions: &[NewPosition<'_>]) -> String {
+    format!("INSERT {} ON DUPLICATE KEY UPDATE number = number {MARIADB_RETURN_POSITIONS}", into_positions(positions))
+}
+
+pub(super) fn fetch_latest_positions(positions: &[NewPosition<'_>]) -> String {
+    let keys: Vec<_> = positions.iter().map(|position| position.primary_key).collect();
+    format!(
+        "SELECT consumer, sender, entity, number, token FROM processed_messages_positions FORCE INDEX (PRIMARY) \
+         WHERE (consumer, sender, entity) IN ({}) FOR UPDATE",
+        key_list(&keys)
+    )
+}
+
+pub(super) fn update_positions(positions: &[NewPosition<'_>]) -> String {
+    format!(
+        "INSERT {} ON DUPLICATE KEY UPDATE number = VALUES(number), token = VALUES(token), updated_at = VALUES(updated_at)",
+        into_positions(positions)
+    )
+}
+
+fn into_claims(claims: &[NewClaim<'_>]) -> String {
+    let rows = row_list(claims, |NewClaim { primary_key, token, fingerprint, retention, occurred_at }| {
+        let key = key_literals(*primary_key);
+        let fingerprint = fingerprint.map_or("NULL".to_owned(), |bytes| format!("X'{}'", to_hex(bytes)));
+        let start = match occurred_at {
+            Some(time) => {
+                &format!("GREATEST(UTC_TIMESTAMP(6), TIMESTAMP'1970-01-01 00:00:00' + INTERVAL {time} MICROSECOND)")
+            }
+            None => "UTC_TIMESTAMP(6)",
+        };
+        format!("{key}, UTC_TIMESTAMP(6), {start} + INTERVAL {retention} MICROSECOND, {token}, {fingerprint}")
+    });
+    format!(
+        "INTO processed_messages (consumer, sender, `key`, processed_at, expires_at, token, fingerprint) VALUES {rows}"
+    )
+}
+
+fn into_positions(positions: &[NewPosition<'_>]) -> String {
+    let rows = row_list(positions, |NewPosition { primary_key, number, token, .. }| {
+        format!("{}, {number}, {token}, UTC_TIMESTAMP(6)", key_literals(*primary_key))
+    });
+    format!("INTO processed_messages_positions (consumer, sender, entity, number, token, updated_at) VALUES {rows}")
+}
+
+fn key_list(keys: &[PrimaryKey<'_>]) -> String {
+    row_list(keys, |key| key_literals(*key))
+}
+
+/// Formats rows as `(a, b), (c, d)`.
+fn row_list<R>(rows: &[R], columns: impl Fn(&R) -> String) -> String {
+    format!("({})", rows.iter().map(columns).collect::<Vec<_>>().join("), ("))
+}
+
+pub(super) fn key_literals(key: PrimaryKey<'_>) -> String {
+    [key.consumer, key.sender, key.name].map(literal).join(", ")
+}
+
+/// Quotes ASCII text. Escaping depends on `sql_mode`, so text that would need it is written in hexadecimal instead.
+fn literal(text: &str) -> String {
+    if text.contains(['\'', '\\']) { hex_literal(text) } else { format!("_ascii'{text}'") }
+}
+
+fn hex_literal(text: &str) -> String {
+    format!("_ascii X'{}'", to_hex(text.as_bytes()))
+}

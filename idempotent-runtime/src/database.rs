@@ -22,7 +22,7 @@ use crate::store::snapshot::Snapshot;
 )]
 pub trait Database: sqlx::Database + Dialect {}
 
-/// What [`join`](crate::join) can run in: an sqlx [`Transaction`], or a connection with an open transaction.
+/// The type of a handler's transaction parameter: an sqlx [`Transaction`], or a connection with an open transaction.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not an sqlx transaction or connection",
     label = "expected a type such as `PgTransaction<'_>`"
@@ -35,6 +35,7 @@ pub trait Joinable {
     fn connection(&mut self) -> &mut <Self::Database as sqlx::Database>::Connection;
 }
 
+#[diagnostic::do_not_recommend]
 impl<DB: Database> Joinable for Transaction<'_, DB> {
     type Database = DB;
 
@@ -96,6 +97,7 @@ macro_rules! impl_database {
         impl Database for $database {}
 
         #[cfg(feature = $feature)]
+        #[diagnostic::do_not_recommend]
         impl Joinable for $connection {
             type Database = $database;
 

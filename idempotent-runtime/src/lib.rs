@@ -110,18 +110,21 @@ pub mod testing;
 mod timestamp;
 
 pub use api::batch::deliver_batch;
-pub use api::deliver::{deliver, join};
-pub use api::each::{deliver_each, join_each};
+pub use api::deliver::deliver;
+pub use api::each::deliver_each;
+#[cfg(feature = "replay")]
+pub use api::join::join_replay;
+pub use api::join::{join, join_each};
 pub use api::migrate::migrate;
 #[cfg(feature = "postgres")]
 pub use api::migrate::migrate_in;
 pub use api::position::position;
 pub use api::purge::{purge, purge_every};
 #[cfg(feature = "replay")]
-pub use api::replay::{join_replay, replay, replay_batch};
+pub use api::replay::{replay, replay_batch};
 pub use catalog::{Catalog, catalog};
 pub use claim::Claim;
-pub use database::{Database, Joinable};
+pub use database::Database;
 pub use disposition::{Disposition, dead_letter};
 pub use error::Error;
 pub use idempotent_macros::{KeyPart, idempotent};

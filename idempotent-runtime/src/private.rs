@@ -11,13 +11,15 @@ pub use sqlx::MySqlPool;
 pub use sqlx::PgPool;
 #[cfg(feature = "sqlite")]
 pub use sqlx::SqlitePool;
-use sqlx::Transaction;
 pub use sqlx::{Pool, Result};
 
-pub use crate::api::each::{new_messages, process_each, process_joined_each};
+pub use crate::api::each::{new_messages, process_each};
+#[cfg(feature = "replay")]
+pub use crate::api::join::process_joined_replay;
+pub use crate::api::join::{process_joined_each, process_joined_single};
 pub use crate::catalog::{Handler, IDEMPOTENT_RUNTIME_HANDLERS, Registration};
 use crate::claim::Claim;
-use crate::database::Database;
+pub use crate::database::Joinable;
 use crate::key::KeyPart;
 pub use crate::key::{FingerprintPart, Part};
 use crate::outcome::{Batch, Outcome};
@@ -47,37 +49,8 @@ pub type WithBatch<R> = Result<Batch<<R as HandlerResult>::Ok>, <R as HandlerRes
 /// The result of a batch function whose handler returns `R`.
 pub type PerMessage<R> = Result<Vec<R>, <R as HandlerResult>::Err>;
 
-/// Resolves the pool type for an alias of a transaction or connection.
-#[diagnostic::on_unimplemented(
-    message = "`{Self}` is not a sqlx transaction or connection",
-    label = "expected a type like `PgTransaction<'_>`, or an alias of one"
-)]
-pub trait Tx {
-    type Pool;
-}
-
-#[diagnostic::do_not_recommend]
-impl<DB: Database> Tx for Transaction<'_, DB> {
-    type Pool = Pool<DB>;
-}
-
-#[cfg(feature = "postgres")]
-#[diagnostic::do_not_recommend]
-impl Tx for sqlx::PgConnection {
-    type Pool = PgPool;
-}
-
-#[cfg(feature = "mysql")]
-#[diagnostic::do_not_recommend]
-impl Tx for sqlx::MySqlConnection {
-    type Pool = MySqlPool;
-}
-
-#[cfg(feature = "sqlite")]
-#[diagnostic::do_not_recommend]
-impl Tx for sqlx::SqliteConnection {
-    type Pool = SqlitePool;
-}
+/// The pool type for an alias of a transaction or connection.
+pub type PoolOf<X> = Pool<<X as Joinable>::Database>;
 
 /// Builds the claims for `each`. One invalid item fails the whole call, so each claim records its index for the error.
 pub fn claims<M>(messages: &[M], claim: impl Fn(&M) -> Claim) -> Vec<Claim> {

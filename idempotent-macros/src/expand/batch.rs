@@ -38,7 +38,8 @@ pub(super) fn expand(mut function: Function, handler: &Handler, options: &Option
     bindings.extend(closure::bindings(handler, options));
 
     let (inner_attributes, body) = function.split_body();
-    let closure = closure::expand(handler, &quote_spanned!(span=> __transaction, __index), &bindings, &body);
+    let wrapped_body = closure::wrap_body(handler, &bindings, &body);
+    let closure = quote_spanned!(span=> async move |__transaction, __index| #wrapped_body);
     let call = call_runtime(handler, options, &closure);
     let statements = quote_spanned! {span=>
         #(#inner_attributes)*

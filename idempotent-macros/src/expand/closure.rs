@@ -1,4 +1,4 @@
-//! Wraps the user's body in an async closure, and binds the parameters that the runtime supplies.
+//! Wraps the user's body for the closure that the runtime calls, and binds the parameters that the runtime supplies.
 
 use proc_macro2::{Group, Span, TokenStream};
 use quote::quote_spanned;
@@ -8,7 +8,8 @@ use syn::spanned::Spanned as _;
 use crate::syntax::{block, erase_impl_trait, is_punct, last_segment, replace_lifetimes};
 use crate::validate::{Each, Handler, MutableVariable, Options, Parameter};
 
-pub(super) fn expand(handler: &Handler, parameters: &TokenStream, bindings: &TokenStream, body: &Group) -> TokenStream {
+/// Returns a block with `bindings` and the user's body, for an async closure or async block.
+pub(super) fn wrap_body(handler: &Handler, bindings: &TokenStream, body: &Group) -> Group {
     let span = Span::mixed_site();
     let result = handler.result.as_ref().map(erase_impl_trait);
     // A `return` that never runs fixes the closure's type. A mismatch is then reported at the wrong value instead of
@@ -22,8 +23,7 @@ pub(super) fn expand(handler: &Handler, parameters: &TokenStream, bindings: &Tok
         #bindings
         #label #body
     };
-    let block = block(statements, body.span());
-    quote_spanned!(span=> async move |#parameters| #block)
+    block(statements, body.span())
 }
 
 /// `unused_braces` fires on an unlabelled block with a single expression, which may be all that `#[cfg]` leaves.

@@ -1,6 +1,6 @@
 //! Rewrites the handler as a call to the runtime, with the user's body as the closure.
 
-use proc_macro2::{Span, TokenStream};
+use proc_macro2::{Group, Span, TokenStream};
 use quote::quote_spanned;
 
 use super::claim::{self, Registration};
@@ -21,15 +21,13 @@ pub(super) fn expand(mut function: Function, handler: &Handler, options: &Option
     }
 
     let mut claim = claim::expression(handler, options, Registration::Register { source_hash });
-    let mut parameters = quote_spanned!(span=> __transaction);
     if let Some(Each { item, items, .. }) = &options.each {
         claim = quote_spanned!(span=> #runtime::__private::claims(&#items, |#item| #claim));
-        parameters.extend(quote_spanned!(span=> , __outcomes));
     }
     let (inner_attributes, body) = function.split_body();
     let bind_claim = closure::bind_claim(handler);
-    let closure = closure::expand(handler, &parameters, &closure::bindings(handler, options), &body);
-    let call = call_runtime(handler, options, &closure);
+    let wrapped_body = closure::wrap_body(handler, &closure::bindings(handler, options), &body);
+    let call = call_runtime(handler, options, &handler_closure(options, &wrapped_body));
     let statements = quote_spanned! {span=>
         #(#inner_attributes)*
         #documented_names
@@ -41,14 +39,33 @@ pub(super) fn expand(mut function: Function, handler: &Handler, options: &Option
     function
 }
 
+fn handler_closure(options: &Options, body: &Group) -> TokenStream {
+    let span = Span::mixed_site();
+    if options.join {
+        // The runtime needs the borrow back; its `process_joined` explains why.
+        quote_spanned! {span=>
+            move |__joined, __outcomes| async move {
+                let __transaction = &mut *__joined;
+                let __outcomes = __outcomes.as_slice();
+                let __result = async move #body.await;
+                (__joined, __result)
+            }
+        }
+    } else if options.each.is_some() {
+        quote_spanned!(span=> async move |__transaction, __outcomes| #body)
+    } else {
+        quote_spanned!(span=> async move |__transaction| #body)
+    }
+}
+
 fn call_runtime(handler: &Handler, options: &Options, closure: &TokenStream) -> TokenStream {
     let span = closure::result_span(handler);
     let runtime = options.runtime.located_at(span);
     let database = signature::database_name(handler, options);
     let entry_point = match options {
         Options { join: true, each: Some(_), .. } => quote_spanned!(span=> __private::process_joined_each),
-        Options { join: true, replay: true, .. } => quote_spanned!(span=> join_replay),
-        Options { join: true, .. } => quote_spanned!(span=> join),
+        Options { join: true, replay: true, .. } => quote_spanned!(span=> __private::process_joined_replay),
+        Options { join: true, .. } => quote_spanned!(span=> __private::process_joined_single),
         Options { each: Some(_), .. } => quote_spanned!(span=> __private::process_each),
         Options { replay: true, .. } => quote_spanned!(span=> replay),
         _ => quote_spanned!(span=> deliver),

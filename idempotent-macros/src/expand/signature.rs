@@ -68,7 +68,7 @@ fn pool_type(transaction: &Type, runtime: &Runtime) -> TokenStream {
     let runtime = runtime.located_at(span);
     let pool = match (pool_name(&ty), type_arguments(&mut ty).pop()) {
         (Some("Pool"), Some(database)) => quote_spanned!(span=> Pool<#database>),
-        (Some("Pool") | None, _) => return quote_spanned!(span=> &<#ty as #runtime::__private::Tx>::Pool),
+        (Some("Pool") | None, _) => return quote_spanned!(span=> &#runtime::__private::PoolOf<#ty>),
         (Some(pool), _) => Ident::new(pool, span).into_token_stream(),
     };
     // With the span of the user's `&`, the compiler suggests a missing lifetime in the right place.

@@ -3,10 +3,10 @@
 use sqlx::{Pool, Transaction};
 use tracing::Instrument as _;
 
-use super::process::{process, process_joined};
+use super::process::process;
 use super::report::report_single;
 use crate::claim::Claim;
-use crate::database::{Database, Joinable};
+use crate::database::Database;
 use crate::outcome::Outcome;
 use crate::pipeline::delivery::Delivery;
 use crate::telemetry;
@@ -58,52 +58,5 @@ where
     let span = telemetry::message_span(claim);
     let mut delivery = Delivery::single(claim);
     let output = process(pool, &mut delivery, async move |tx, _| handler(tx).await).instrument(span.clone()).await;
-    report_single(&span, &delivery, output, None)
-}
-
-/// Claims the message and runs `handler` in the caller's transaction, unless the message was claimed before.
-///
-/// `#[idempotent(join)]` expands to a call of this function. It works under a savepoint, and never commits or rolls back
-/// `transaction`. A duplicate, a stale message and an error leave nothing behind. Acknowledge the message only after you
-/// have committed, whatever the outcome.
-///
-/// ```
-/// # #[cfg(feature = "sqlite")]
-/// # async fn example(pool: sqlx::SqlitePool) -> sqlx::Result<()> {
-/// use idempotent_runtime::{Claim, join};
-///
-/// let claim = Claim::new("billing.grant-credit", "evt_1")?;
-/// let mut tx = pool.begin().await?;
-/// join(&mut tx, &claim, async |tx| {
-///     sqlx::query("UPDATE accounts SET cents = cents + 500 WHERE id = 7").execute(&mut **tx).await
-/// })
-/// .await?;
-/// tx.commit().await?;
-/// # Ok(())
-/// # }
-/// ```
-///
-/// # Errors
-///
-/// Returns the same errors as [`deliver`], and rejects a claim that sets [`isolation`](Claim::isolation).
-///
-/// After [`TransactionLost`](crate::Error::TransactionLost), [`NoTransaction`](crate::Error::NoTransaction) or
-/// [`CommitUnknown`](crate::Error::CommitUnknown), the database may have ended `transaction`, as MySQL does after a
-/// deadlock. Drop it and start over. After any other error it is still usable, as long as its connection is.
-///
-/// # Cancel safety
-///
-/// If the future is dropped or the handler panics, **do not commit** `transaction`. It may contain the claim and only
-/// part of the handler's writes.
-pub async fn join<X, T, E, F>(transaction: &mut X, claim: &Claim, handler: F) -> Result<Outcome<T>, E>
-where
-    X: Joinable,
-    E: From<sqlx::Error>,
-    F: AsyncFnOnce(&mut X) -> Result<T, E>,
-{
-    let span = telemetry::message_span(claim);
-    let mut delivery = Delivery::single(claim);
-    let output =
-        process_joined(transaction, &mut delivery, async move |tx, _| handler(tx).await).instrument(span.clone()).await;
     report_single(&span, &delivery, output, None)
 }

@@ -3,10 +3,10 @@
 use sqlx::{Pool, Transaction};
 use tracing::Instrument as _;
 
-use super::process::{process, process_joined};
+use super::process::process;
 use super::report::report_each;
 use crate::claim::Claim;
-use crate::database::{Database, Joinable};
+use crate::database::Database;
 use crate::outcome::{Batch, Outcome};
 use crate::pipeline::delivery::{Delivery, Mode};
 use crate::telemetry;
@@ -33,28 +33,6 @@ where
     process_each(pool, &claims, async move |tx, outcomes| handler(tx, new_messages(messages, outcomes)).await).await
 }
 
-/// Does the work of [`deliver_each`] in the caller's transaction.
-///
-/// # Errors
-///
-/// See [`deliver_each`] and [`join`](crate::join).
-///
-/// # Cancel safety
-///
-/// If the future is dropped, do not commit `transaction`.
-pub async fn join_each<X, M, T, E, F>(transaction: &mut X, messages: Vec<(Claim, M)>, handler: F) -> Result<Batch<T>, E>
-where
-    X: Joinable,
-    E: From<sqlx::Error>,
-    F: AsyncFnOnce(&mut X, Vec<M>) -> Result<T, E>,
-{
-    let (claims, messages) = split_claims(messages);
-    process_joined_each(transaction, &claims, async move |tx, outcomes| {
-        handler(tx, new_messages(messages, outcomes)).await
-    })
-    .await
-}
-
 /// The form of [`deliver_each`] that the attribute calls. The closure owns the messages, so they may be borrowed ones.
 ///
 /// # Errors
@@ -74,25 +52,6 @@ where
     report_each(&span, delivery, output)
 }
 
-/// The form of [`join_each`] that the attribute calls.
-///
-/// # Errors
-///
-/// See [`join_each`].
-pub async fn process_joined_each<X, T, E, F>(transaction: &mut X, claims: &[Claim], handler: F) -> Result<Batch<T>, E>
-where
-    X: Joinable,
-    E: From<sqlx::Error>,
-    F: AsyncFnOnce(&mut X, &[Outcome<()>]) -> Result<T, E>,
-{
-    let Some(first) = claims.first() else { return Ok(Batch { output: None, outcomes: Vec::new() }) };
-    let span = telemetry::batch_span(first, claims.len());
-    let mut delivery = Delivery::new(claims, Mode::Each);
-    let flow = process_joined(transaction, &mut delivery, async move |tx, work| handler(tx, &work.outcomes).await);
-    let output = flow.instrument(span.clone()).await;
-    report_each(&span, delivery, output)
-}
-
 /// Keeps the messages that the handler runs for.
 #[must_use]
 pub fn new_messages<M>(messages: Vec<M>, outcomes: &[Outcome<()>]) -> Vec<M> {
@@ -101,7 +60,7 @@ pub fn new_messages<M>(messages: Vec<M>, outcomes: &[Outcome<()>]) -> Vec<M> {
 }
 
 /// Separates the claims from their messages, and gives each claim its index.
-fn split_claims<M>(messages: Vec<(Claim, M)>) -> (Vec<Claim>, Vec<M>) {
+pub(super) fn split_claims<M>(messages: Vec<(Claim, M)>) -> (Vec<Claim>, Vec<M>) {
     let (mut claims, messages): (Vec<_>, Vec<_>) = messages.into_iter().unzip();
     for (index, claim) in claims.iter_mut().enumerate() {
         claim.index = Some(index);

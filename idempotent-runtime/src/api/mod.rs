@@ -5,6 +5,7 @@ mod batch_results;
 pub(crate) mod deliver;
 pub(crate) mod each;
 mod insert;
+pub(crate) mod join;
 pub(crate) mod migrate;
 pub(crate) mod position;
 mod process;

@@ -5,6 +5,7 @@
 use sqlx::{Pool, Transaction};
 
 use crate::database::{Database, Dialect as _, Joinable};
+use crate::outcome::Outcome;
 use crate::pipeline::attempt::{Attempts, Next};
 use crate::pipeline::delivery::{Delivery, Verdict, Work};
 
@@ -55,22 +56,33 @@ where
     }
 }
 
+/// Records a handler's value for `replay`, or fails if it cannot be stored.
+type KeepValue<T, E> = fn(Result<T, E>, &mut Work) -> Result<T, E>;
+
 /// Does the work of [`process`] under a savepoint in the caller's transaction.
-pub(crate) async fn process_joined<X, T, E, F>(
-    transaction: &mut X,
+///
+/// `handler` returns the borrow of the transaction with its result. `AsyncFnOnce(&mut X)` would be simpler, but if `X`
+/// has a lifetime, the compiler cannot prove that such a closure's future is `Send`.
+pub(crate) async fn process_joined<'t, X, T, E, F, Fut>(
+    transaction: &'t mut X,
     delivery: &mut Delivery<'_>,
     handler: F,
+    keep_value: Option<KeepValue<T, E>>,
 ) -> Result<Option<T>, Failed<E>>
 where
     X: Joinable,
-    F: AsyncFnOnce(&mut X, &mut Work) -> Result<T, E>,
+    F: FnOnce(&'t mut X, Vec<Outcome<()>>) -> Fut,
+    Fut: Future<Output = (&'t mut X, Result<T, E>)>,
 {
     delivery.validate()?;
     let has_new_messages = X::Database::claim_in_savepoint(transaction.connection(), delivery).await?;
     if !has_new_messages {
         return Ok(None);
     }
-    let result = handler(transaction, &mut delivery.work).await;
+    let (transaction, mut result) = handler(transaction, delivery.work.outcomes.clone()).await;
+    if let Some(keep_value) = keep_value {
+        result = keep_value(result, &mut delivery.work);
+    }
     let verdict = Verdict::of(&result);
     X::Database::finish_savepoint(transaction.connection(), delivery, verdict).await?;
     result.map(Some).map_err(Failed::Handler)

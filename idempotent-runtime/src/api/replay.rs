@@ -8,10 +8,10 @@ use sqlx::{Pool, Transaction};
 use tracing::Instrument as _;
 
 use super::batch::{Codec, process_batch};
-use super::process::{process, process_joined};
+use super::process::process;
 use super::report::report_single;
 use crate::claim::Claim;
-use crate::database::{Database, Joinable};
+use crate::database::Database;
 use crate::error::Error;
 use crate::outcome::Outcome;
 use crate::pipeline::delivery::{Delivery, Work};
@@ -45,30 +45,6 @@ where
     report_single(&span, &delivery, output, Some(decode))
 }
 
-/// Works like [`join`](crate::join), and stores the handler's value as [`replay`] does.
-///
-/// # Errors
-///
-/// Returns the same errors as [`join`](crate::join), and [`Error::ValueTooLarge`].
-///
-/// # Cancel safety
-///
-/// If the future is dropped, do not commit `transaction`.
-pub async fn join_replay<X, T, E, F>(transaction: &mut X, claim: &Claim, handler: F) -> Result<Outcome<T>, E>
-where
-    X: Joinable,
-    T: Serialize + DeserializeOwned,
-    E: From<sqlx::Error>,
-    F: AsyncFnOnce(&mut X) -> Result<T, E>,
-{
-    let span = telemetry::message_span(claim);
-    let mut delivery = Delivery::single(claim);
-    delivery.replays = true;
-    let flow = process_joined(transaction, &mut delivery, async move |tx, work| keep_value(handler(tx).await, work));
-    let output = flow.instrument(span.clone()).await;
-    report_single(&span, &delivery, output, Some(decode))
-}
-
 /// Works like [`deliver_batch`](crate::deliver_batch), and stores each value as [`replay`] does.
 ///
 /// # Errors
@@ -90,7 +66,7 @@ where
 }
 
 /// Hands the value of a single message to the pipeline, which stores it before the commit.
-fn keep_value<T: Serialize + DeserializeOwned, E: From<sqlx::Error>>(
+pub(super) fn keep_value<T: Serialize + DeserializeOwned, E: From<sqlx::Error>>(
     result: Result<T, E>,
     work: &mut Work,
 ) -> Result<T, E> {
@@ -110,7 +86,7 @@ fn encode<T: Serialize + DeserializeOwned>(value: &T) -> sqlx::Result<String> {
     Ok(json)
 }
 
-fn decode<T: DeserializeOwned>(claim: &Claim, json: &str) -> Option<T> {
+pub(super) fn decode<T: DeserializeOwned>(claim: &Claim, json: &str) -> Option<T> {
     match serde_json::from_str(json) {
         Ok(value) => Some(value),
         Err(error) => {

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;
-use sqlx::sqlite::SqlitePoolOptions;
 
 struct Pair {
     left: Arc<()>,
@@ -30,8 +29,7 @@ async fn take_arguments(
 
 #[tokio::test]
 async fn arguments_are_dropped_on_return() -> sqlx::Result<()> {
-    let pool = SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await?;
-    idempotent_runtime::migrate(&pool).await?;
+    let pool = super::migrated_pool().await;
     let count = Arc::new(());
     let one = || Arc::clone(&count);
     for processed in [true, false] {

@@ -1,7 +1,6 @@
 //! `return`, `?` and labelled breaks leave only the body, so the transaction still ends properly.
 
 use idempotent_runtime::{Outcome, idempotent};
-use sqlx::sqlite::SqlitePoolOptions;
 use sqlx::{SqlitePool, SqliteTransaction};
 
 async fn effect(tx: &mut SqliteTransaction<'_>) -> sqlx::Result<()> {
@@ -71,8 +70,7 @@ async fn effects(pool: &SqlitePool) -> i64 {
 
 #[tokio::test]
 async fn every_exit_commits_or_rolls_back() {
-    let pool = SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await.unwrap();
-    idempotent_runtime::migrate(&pool).await.unwrap();
+    let pool = super::migrated_pool().await;
     sqlx::query("CREATE TABLE effect (id INTEGER PRIMARY KEY)").execute(&pool).await.unwrap();
     for _ in 0..2 {
         return_in_a_loop(&pool, 3).await.unwrap();

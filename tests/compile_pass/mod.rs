@@ -6,6 +6,7 @@
 
 mod aliases;
 mod async_trait;
+mod batch;
 mod borrowed_result;
 mod cfg_on_parameters;
 mod drop_order;
@@ -13,12 +14,27 @@ mod exits;
 mod facade;
 mod generics;
 mod impl_trait_in_result;
+mod indexing;
+mod instrument;
+mod join;
+mod lower_case_items;
 mod macro_rules;
+mod near_misses;
 mod no_implicit_prelude;
 mod other_attributes;
 mod patterns;
 mod raw_identifiers;
 mod receivers;
+mod result_aliases;
 mod shadowed_names;
 mod spawned;
 mod traits;
+
+use sqlx::SqlitePool;
+use sqlx::sqlite::SqlitePoolOptions;
+
+async fn migrated_pool() -> SqlitePool {
+    let pool = SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await.unwrap();
+    idempotent_runtime::migrate(&pool).await.unwrap();
+    pool
+}

@@ -78,3 +78,30 @@ async fn callers(pool: SqlitePool, event: Event) -> anyhow::Result<()> {
 fn spawn(pool: SqlitePool, event: Event) {
     tokio::spawn(callers(pool, event));
 }
+
+async fn select(tx: &mut SqliteTransaction<'_>, text: &str) -> sqlx::Result<String> {
+    sqlx::query_scalar("SELECT ?").bind(text).fetch_one(&mut **tx).await
+}
+
+async fn without_the_attribute(pool: &SqlitePool, events: &[Event], note: &str) -> sqlx::Result<()> {
+    use idempotent_runtime::{deliver, deliver_batch, join, join_each, join_replay, replay, replay_batch};
+
+    let claim = Claim::new("spawned", note)?;
+    deliver(pool, &claim, async |tx| select(tx, note).await).await?;
+    replay(pool, &claim, async |tx| select(tx, note).await).await?;
+
+    let claims = events.iter().map(|event| Claim::new("spawned", &event.id));
+    deliver_batch(pool, claims, async |tx, index| select(tx, &events[index].id).await).await?;
+    let claims = events.iter().map(|event| Claim::new("spawned", &event.id));
+    replay_batch(pool, claims, async |tx, index| select(tx, &events[index].id).await).await?;
+
+    let mut tx = pool.begin().await?;
+    join(&mut tx, &claim, async |tx| select(tx, note).await).await?;
+    join_replay(&mut tx, &claim, async |tx| select(tx, note).await).await?;
+    join_each(&mut tx, vec![(claim, note.to_owned())], async |tx, notes| select(tx, &notes[0]).await).await?;
+    tx.commit().await
+}
+
+fn spawn_without_the_attribute(pool: SqlitePool, events: Vec<Event>) {
+    tokio::spawn(async move { without_the_attribute(&pool, &events, "note").await });
+}

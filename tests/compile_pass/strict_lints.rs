@@ -145,6 +145,33 @@ async fn every_option(tx: &mut SqliteTransaction<'_>, event: &CreditGranted) -> 
     Ok(event.cents)
 }
 
+/// Public, with a batch function.
+///
+/// # Errors
+///
+/// Returns database errors.
+#[idempotent(key = "{ids[0].to_string()}:{ids[1]}", wait = "1m", batch(name = "indexed_batch", over = "ids"))]
+pub async fn indexed(tx: &mut SqliteTransaction<'_>, ids: &[u64], #[claim] claim: &Claim) -> sqlx::Result<String> {
+    let _done = sqlx::query("SELECT 1").execute(&mut **tx).await?;
+    Ok(claim.idempotency_key("a"))
+}
+
+#[idempotent(key = "{event.id}", isolation = "serializable", batch(name = "with_static_batch", over = "event"))]
+async fn with_static(_tx: &mut SqliteTransaction<'_>, event: &CreditGranted) -> sqlx::Result<i64> {
+    static LIMIT: i64 = 1;
+    Ok(event.cents.min(LIMIT))
+}
+
+/// Runs in the caller's transaction.
+///
+/// # Errors
+///
+/// Returns database errors.
+#[idempotent(key = "{id}", join)]
+pub async fn joined(_tx: &mut SqliteTransaction<'_>, id: u64) -> sqlx::Result<u64> {
+    Ok(id)
+}
+
 async fn callers(pool: &SqlitePool, pg: &sqlx::PgPool) -> sqlx::Result<()> {
     let id = Id(1);
     let event = CreditGranted { cents: 1, created: UnixSeconds(1), id, kind: Kind::Credit };
@@ -154,6 +181,7 @@ async fn callers(pool: &SqlitePool, pg: &sqlx::PgPool) -> sqlx::Result<()> {
     lifetimes(pool, id).await?;
     only_in_the_template(pg, None, "SELECT 1").await?;
     public(pool, 1).await?;
+    joined(&mut pool.begin().await?, 1).await?;
     generic(pool, id, "a").await?;
     aliases(pool, id).await?;
     batch(pool, vec![]).await?;

@@ -64,6 +64,24 @@ mod mail {
     pub(super) async fn note(tx: &mut Transaction<'_, Db>, ids: Vec<u64>) -> sqlx::Result<usize> {
         record(tx, "note").await.map(|()| ids.len())
     }
+
+    #[idempotent(
+        key = "{id}",
+        consumer = "catalog.batch",
+        sequence(entity = "{id}", number = "id", ties = "run"),
+        isolation = "serializable",
+        wait = "2s",
+        batch(name = "remind_all", over = "id")
+    )]
+    pub(super) async fn remind(tx: &mut Transaction<'_, Db>, id: u64) -> sqlx::Result<()> {
+        record(tx, "remind").await
+    }
+
+    #[idempotent(key = "{id}", consumer = "catalog.join", join)]
+    #[expect(dead_code, reason = "the catalog also lists handlers that are never called")]
+    async fn archive(tx: &mut Transaction<'_, Db>, id: u64) -> sqlx::Result<()> {
+        record(tx, "archive").await
+    }
 }
 
 #[tokio::test]
@@ -111,6 +129,27 @@ async fn a_generic_handler_does_not_collide_with_itself() {
 }
 
 #[tokio::test]
+async fn a_batch_function_does_not_collide_with_its_handler() {
+    let world = World::new().await;
+    assert!(mail::remind(&world.pool, 1).await.unwrap().is_processed());
+    let results = mail::remind_all(&world.pool, &[1, 2]).await.unwrap();
+    assert!(matches!(results[..], [Ok(Outcome::Duplicate), Ok(Outcome::Processed(()))]), "{results:?}");
+    assert_eq!(world.effects().await, 2);
+}
+
+#[tokio::test]
+async fn the_application_can_have_a_distributed_slice_named_handlers() {
+    #[linkme::distributed_slice]
+    static HANDLERS: [u8];
+    #[linkme::distributed_slice(HANDLERS)]
+    static HANDLER: u8 = 7;
+
+    let world = World::new().await;
+    assert!(mail::generic(&world.pool, 1).await.unwrap().is_processed());
+    assert_eq!(*HANDLERS, [7]);
+}
+
+#[tokio::test]
 async fn a_name_has_at_most_128_characters() {
     let world = World::new().await;
     let name = |length| &*String::leak("n".repeat(length));
@@ -141,6 +180,9 @@ fn the_catalog_shows_what_identifies_messages() {
     let rows = rows.lines().filter(|row| row.starts_with("| consumer |") || row.contains("| catalog."));
     let expected = [
         "| consumer | sender | key | sequence | fingerprint | retention | other options |",
+        "| catalog.batch |  | {id} | {id} |  | 7d | number = \"id\", ties = \"run\", isolation = \"serializable\", \
+         wait = \"2s\", batch(name = \"remind_all\", over = \"id\") |",
+        "| catalog.join |  | {id} |  |  | 7d | join |",
         "| catalog.note |  | {id} |  |  | 7d | each = \"id in ids\" |",
         "| catalog.update | shop | {order.id}/{order.version} | {order.id} | {order.version} | 30d | \
          occurred_at = \"order.changed\", number = \"order.version\", replay |",

@@ -55,7 +55,7 @@ async fn the_upgrade_can_be_cancelled_at_any_await<DB: Engine>() {
             polls += 1;
             match migration.as_mut().poll(context) {
                 Poll::Pending if polls == limit => Poll::Ready(None),
-                poll => poll.map(Some),
+                state => state.map(Some),
             }
         });
         if result.await.transpose().unwrap().is_some() {

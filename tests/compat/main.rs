@@ -25,6 +25,7 @@ mod frozen;
 mod harness;
 mod interruptions;
 mod log;
+mod nanoseconds;
 mod privileges;
 mod schemas;
 mod sql_files;

@@ -1,0 +1,60 @@
+//! Error responses in the format of RFC 9457.
+
+use axum::extract::rejection::JsonRejection;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use idempotent_runtime::{Disposition, Error};
+use serde_json::json;
+
+pub(crate) struct Problem {
+    status: StatusCode,
+    detail: String,
+}
+
+impl Problem {
+    pub(crate) fn new(status: StatusCode, detail: impl Into<String>) -> Self {
+        Self { status, detail: detail.into() }
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let Self { status, detail } = self;
+        let body = json!({ "title": status.canonical_reason(), "status": status.as_u16(), "detail": detail });
+        let retry_after = (status == StatusCode::SERVICE_UNAVAILABLE).then_some([(header::RETRY_AFTER, "1")]);
+        (status, retry_after, [(header::CONTENT_TYPE, "application/problem+json")], body.to_string()).into_response()
+    }
+}
+
+impl From<JsonRejection> for Problem {
+    fn from(error: JsonRejection) -> Self {
+        Self::new(error.status(), error.body_text())
+    }
+}
+
+impl From<sqlx::Error> for Problem {
+    fn from(error: sqlx::Error) -> Self {
+        // The details go to the log only, since database errors reveal the schema.
+        eprintln!("request failed: {:?}", error.to_string());
+        let (status, detail) = match Error::find(&error) {
+            Some(Error::MissingKey { .. }) => {
+                (StatusCode::BAD_REQUEST, "the Idempotency-Key header and the account must not be blank")
+            }
+            Some(Error::InProgress { .. }) => (StatusCode::CONFLICT, "a request with this key is still in progress"),
+            Some(Error::FingerprintMismatch { .. }) => {
+                (StatusCode::UNPROCESSABLE_ENTITY, "this key was used for a different request: use a new key")
+            }
+            Some(Error::ValueTooLarge { .. }) => {
+                (StatusCode::PAYLOAD_TOO_LARGE, "the response is too large to store: keep `metadata` under 750 kB")
+            }
+            Some(Error::TransactionLost { claim_kept: true, .. }) => {
+                (StatusCode::INTERNAL_SERVER_ERROR, "the payment may have been made: check the account")
+            }
+            _ => match Disposition::of(&error) {
+                Disposition::DeadLetter => (StatusCode::BAD_REQUEST, "the request has a value that cannot be stored"),
+                Disposition::Retry => (StatusCode::SERVICE_UNAVAILABLE, "retry the request with the same key"),
+            },
+        };
+        Self::new(status, detail)
+    }
+}

@@ -1,0 +1,60 @@
+//! Starts the server and sends it requests.
+
+use reqwest::header::HeaderMap;
+use reqwest::{Client, RequestBuilder};
+use servers::{Database, Service, free_port};
+use sqlx::PgPool;
+
+#[derive(Clone)]
+pub(crate) struct Api {
+    pub(crate) url: String,
+    pub(crate) pool: PgPool,
+}
+
+#[derive(Debug, PartialEq)]
+pub(crate) struct Response {
+    pub(crate) status: u16,
+    pub(crate) replayed: bool,
+    /// Without `date` and `idempotent-replayed`.
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: String,
+}
+
+impl Api {
+    pub(crate) async fn start(database: Database) -> (Self, Service) {
+        let address = format!("127.0.0.1:{}", free_port());
+        let mut service = Service::new(env!("CARGO_BIN_EXE_payments-api"))
+            .env("DATABASE_URL", database.url())
+            .env("LISTEN", &address);
+        service.start_until("listening on").await;
+        (Self { url: format!("http://{address}"), pool: PgPool::connect(database.url()).await.unwrap() }, service)
+    }
+
+    pub(crate) fn request(&self, path: &str, key: &str, body: &str) -> RequestBuilder {
+        Client::new()
+            .post(format!("{}/accounts/{path}", self.url))
+            .header("content-type", "application/json")
+            .header("idempotency-key", key.as_bytes())
+            .body(body.to_owned())
+    }
+
+    pub(crate) async fn pay(&self, key: &str, body: &str) -> Response {
+        send(self.request("alice/payments", key, body)).await.unwrap()
+    }
+
+    pub(crate) async fn number(&self, sql: &'static str) -> i64 {
+        sqlx::query_scalar(sql).fetch_one(&self.pool).await.unwrap()
+    }
+
+    pub(crate) async fn payments(&self) -> i64 {
+        self.number("SELECT count(*) FROM payments").await
+    }
+}
+
+pub(crate) async fn send(request: RequestBuilder) -> reqwest::Result<Response> {
+    let response = request.send().await?;
+    let mut headers = response.headers().clone();
+    headers.remove("date");
+    let replayed = headers.remove("idempotent-replayed").is_some();
+    Ok(Response { status: response.status().as_u16(), replayed, headers, body: response.text().await? })
+}

@@ -1,1 +1,18 @@
-//! Checks the programs, SQL recipes and links in the documentation.
+//! Tests of the manual. Code and SQL are taken from the pages themselves.
+
+/// Includes the Rust blocks of a guide page, as written by `extract.rs`.
+macro_rules! include_page {
+    ($page:literal) => {
+        include!(concat!(env!("OUT_DIR"), "/", $page, ".rs"));
+    };
+}
+
+mod fixture;
+mod handlers;
+mod links;
+mod markdown;
+mod pgbouncer;
+mod readme;
+mod runbook;
+mod scale;
+mod tenants;

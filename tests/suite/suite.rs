@@ -13,7 +13,6 @@ mod keys;
 mod migrate;
 mod occurred_at;
 mod one_effect;
-mod operating;
 mod payloads;
 mod processed_is_committed;
 mod purge;

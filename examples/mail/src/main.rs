@@ -1,0 +1,94 @@
+//! A webhook that records a payment and mails a receipt after the commit.
+//!
+//! Settings: `DATABASE_URL`, `LISTEN` (default `127.0.0.1:3000`) and `SMTP_PORT` of a local relay (default 25).
+//! It does not authenticate requests: verify your provider's signature before exposing it.
+
+use std::env;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use axum::{Json, Router, extract::State, http::StatusCode, routing::post};
+use graphile_worker::{IntoTaskHandlerResult, TaskHandler, WorkerContext, WorkerOptions};
+use idempotent_runtime::{Disposition, idempotent};
+use lettre::{Address, AsyncSmtpTransport, AsyncTransport as _, Message, Tokio1Executor};
+use serde::{Deserialize, Serialize};
+use sqlx::{PgPool, PgTransaction};
+
+type Mailer = AsyncSmtpTransport<Tokio1Executor>;
+
+#[derive(Deserialize)]
+struct Paid {
+    id: String,
+    email: Address,
+    cents: i64,
+}
+
+/// The claim, the payment and the job commit together.
+#[idempotent(key = "{event.id}")]
+async fn record_payment(tx: &mut PgTransaction<'_>, event: &Paid) -> sqlx::Result<()> {
+    sqlx::query("INSERT INTO payments (cents) VALUES ($1)").bind(event.cents).execute(&mut **tx).await?;
+    sqlx::query("SELECT graphile_worker.add_job($1, $2::json)")
+        .bind(SendReceipt::IDENTIFIER)
+        .bind(sqlx::types::Json(SendReceipt { to: event.email.clone(), cents: event.cents }))
+        .execute(&mut **tx)
+        .await?;
+    Ok(())
+}
+
+#[derive(Deserialize, Serialize)]
+struct SendReceipt {
+    to: Address,
+    cents: i64,
+}
+
+impl TaskHandler for SendReceipt {
+    const IDENTIFIER: &'static str = "send_receipt";
+
+    async fn run(self, context: WorkerContext) -> impl IntoTaskHandlerResult {
+        let mail = Message::builder()
+            .from("shop@example.com".parse()?)
+            .to(self.to.into())
+            .subject("Your receipt")
+            .body(format!("We received {} cents.", self.cents))?;
+        context.get_ext::<Mailer>().context("no mailer")?.send(mail).await?;
+        anyhow::Ok(())
+    }
+}
+
+async fn webhook(State(pool): State<PgPool>, Json(event): Json<Paid>) -> StatusCode {
+    match record_payment(&pool, &event).await {
+        Ok(_) => StatusCode::OK,
+        Err(error) if Disposition::of(&error) == Disposition::Retry => StatusCode::SERVICE_UNAVAILABLE,
+        Err(_) => StatusCode::BAD_REQUEST,
+    }
+}
+
+#[tokio::main]
+async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt::init();
+    let pool = PgPool::connect(&env::var("DATABASE_URL").context("set DATABASE_URL")?).await?;
+    sqlx::query("CREATE TABLE IF NOT EXISTS payments (cents bigint NOT NULL)").execute(&pool).await?;
+    idempotent_runtime::migrate(&pool).await?;
+    tokio::spawn(idempotent_runtime::purge_every(pool.clone(), Duration::from_hours(1)));
+
+    let smtp_port = env::var("SMTP_PORT").map_or(Ok(25), |port| port.parse()).context("invalid SMTP_PORT")?;
+    let mailer: Mailer = Mailer::builder_dangerous("127.0.0.1").port(smtp_port).build();
+    let worker = WorkerOptions::default()
+        .pg_pool(pool.clone())
+        .add_extension(mailer)
+        .define_job::<SendReceipt>()
+        .heartbeat_interval(Duration::from_secs(30)) // enables recovery of a killed worker's jobs
+        .init() // creates the queue's schema
+        .await?;
+
+    let address = env::var("LISTEN").unwrap_or_else(|_| "127.0.0.1:3000".to_owned());
+    let listener = tokio::net::TcpListener::bind(&address).await?;
+    println!("listening on {address}");
+    let app = Router::new().route("/webhook", post(webhook)).with_state(pool);
+    // The worker returns on SIGTERM, and fails if it loses the database, so run this under a supervisor.
+    tokio::select! {
+        result = worker.run() => result?,
+        result = axum::serve(listener, app) => result?,
+    }
+    Ok(())
+}

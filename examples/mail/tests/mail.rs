@@ -1,0 +1,98 @@
+//! Runs the guide's mail program against PostgreSQL and a local SMTP stand-in.
+
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
+use std::thread;
+
+use servers::{Database, Service, eventually, free_port};
+use sqlx::{Executor as _, PgPool};
+
+const GUIDE: &str = include_str!("../../../idempotent-runtime/src/guide/services.md");
+
+fn guide_block(language: &str) -> &'static str {
+    GUIDE.split("```").find_map(|block| block.strip_prefix(language)).unwrap().trim_start()
+}
+
+#[test]
+fn the_guide_shows_this_program() {
+    assert_eq!(guide_block("rust,no_run"), include_str!("../src/main.rs"));
+    assert!(include_str!("../Cargo.toml").contains(guide_block("toml")));
+}
+
+/// Accepts mails on one SMTP connection and reports their bodies.
+fn receive(mut stream: &TcpStream, mails: &mpsc::Sender<String>) -> io::Result<()> {
+    stream.write_all(b"220 ready\r\n")?;
+    let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
+    while let Some(command) = lines.next() {
+        if command == "DATA" {
+            stream.write_all(b"354 go on\r\n")?;
+            let mail = lines.by_ref().take_while(|line| line != ".");
+            mails.send(mail.skip_while(|line| !line.is_empty()).collect()).unwrap();
+        }
+        stream.write_all(b"250 ok\r\n")?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn each_committed_payment_gets_one_mail() {
+    let relay = TcpListener::bind("127.0.0.1:0").unwrap();
+    let database = Database::postgres().await;
+    let address = format!("127.0.0.1:{}", free_port());
+    let mut service = Service::new(env!("CARGO_BIN_EXE_mail"))
+        .env("DATABASE_URL", database.url())
+        .env("LISTEN", &address)
+        .env("SMTP_PORT", relay.local_addr().unwrap().port().to_string());
+    service.start_until("listening").await;
+
+    let (sender, mails) = mpsc::channel();
+    let relay_is_up = Arc::new(AtomicBool::new(false));
+    let is_up = relay_is_up.clone();
+    thread::spawn(move || {
+        for stream in relay.incoming().flatten().filter(|_| is_up.load(Ordering::SeqCst)) {
+            let _ = receive(&stream, &sender);
+        }
+    });
+
+    let pool = PgPool::connect(database.url()).await.unwrap();
+    let count = async |sql: &'static str| sqlx::query_scalar::<_, i64>(sql).fetch_one(&pool).await.unwrap();
+    let post = async |id: &str, cents: i64| {
+        let client = reqwest::Client::builder().no_proxy().build().unwrap();
+        let request = client.post(format!("http://{address}/webhook")).header("content-type", "application/json");
+        let body = format!(r#"{{"id": "{id}", "email": "ada@example.com", "cents": {cents}}}"#);
+        request.body(body).send().await.unwrap().status()
+    };
+
+    // The first job has a single attempt, which it spends while the relay is down.
+    pool.execute(
+        "CREATE FUNCTION one_attempt() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.max_attempts = 1; RETURN NEW; END';
+         CREATE TRIGGER one_attempt BEFORE INSERT ON graphile_worker._private_jobs
+             FOR EACH ROW WHEN (NEW.id = 1) EXECUTE FUNCTION one_attempt();
+         ALTER TABLE payments ADD UNIQUE (cents) INITIALLY DEFERRED",
+    )
+    .await
+    .unwrap();
+    assert_eq!(post("a", 1).await, 200);
+    let failed = "SELECT count(*) FROM graphile_worker.jobs WHERE last_error IS NOT NULL AND locked_at IS NULL";
+    eventually("the job fails", async || count(failed).await == 1).await;
+    service.kill().await;
+    relay_is_up.store(true, Ordering::SeqCst);
+    service.start_until("listening").await;
+
+    for (id, cents) in [("a", 1), ("b", 2), ("b", 2)] {
+        assert_eq!(post(id, cents).await, 200);
+    }
+    assert_eq!(post("", 3).await, 400);
+    assert_eq!(post("fails-at-commit", 2).await, 503);
+
+    assert_eq!(pool.fetch_all(guide_block("sql")).await.unwrap().len(), 1);
+    eventually("the queue drains", async || count("SELECT count(*) FROM graphile_worker.jobs").await == 0).await;
+    service.terminate().await;
+
+    let mut mails: Vec<_> = mails.try_iter().collect();
+    mails.sort();
+    assert_eq!(mails, ["We received 1 cents.", "We received 2 cents."]);
+    assert_eq!(count("SELECT count(*) FROM payments").await, 2);
+}

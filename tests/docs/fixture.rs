@@ -1,0 +1,85 @@
+//! The manual's pages, and a PostgreSQL database with the tables that they use.
+
+use std::fs;
+use std::path::Path;
+
+use servers::{Database, Server};
+use sqlx::{AssertSqlSafe, Executor as _, PgPool};
+use url::Url;
+
+use crate::markdown::code_blocks;
+
+pub(crate) fn repository() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+}
+
+pub(crate) fn page(name: &str) -> String {
+    fs::read_to_string(repository().join(format!("idempotent-runtime/src/guide/{name}.md"))).unwrap()
+}
+
+/// Returns all SQL blocks of a page, so that adding a recipe without a test fails.
+pub(crate) fn recipes<const N: usize>(name: &str) -> [String; N] {
+    let blocks: Vec<_> = code_blocks(&page(name), "sql").into_iter().map(str::to_owned).collect();
+    blocks.try_into().expect("the page has a different number of SQL blocks than its test")
+}
+
+/// The runbook's grants for the account `app`.
+pub(crate) fn grants() -> String {
+    code_blocks(&page("operating"), "sql")[0].to_owned()
+}
+
+/// Replaces the account in `url` with `app`, which has the same password.
+pub(crate) fn app_url(url: &str) -> String {
+    let mut url = Url::parse(url).unwrap();
+    url.set_username("app").unwrap();
+    url.into()
+}
+
+pub(crate) fn password(url: &str) -> String {
+    Url::parse(url).unwrap().password().unwrap().to_owned()
+}
+
+const TABLES: &str = "
+CREATE TABLE accounts (id bigint PRIMARY KEY, cents bigint NOT NULL);
+CREATE TABLE payments (id bigint GENERATED ALWAYS AS IDENTITY, account bigint, cents bigint NOT NULL);
+CREATE TABLE orders (id text PRIMARY KEY, status text, charge text);
+CREATE TABLE invoices (id bigint GENERATED ALWAYS AS IDENTITY, tenant text, order_id text);
+CREATE TABLE processed_orders (id uuid PRIMARY KEY);
+GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO app";
+
+pub(crate) struct Fixture {
+    pub(crate) owner: PgPool,
+    /// The restricted account that a service uses.
+    pub(crate) app: PgPool,
+    pub(crate) database: Database,
+    /// Roles belong to a server, and the recipes name theirs, so each test has its own.
+    _server: Server,
+}
+
+impl Fixture {
+    pub(crate) async fn new() -> Self {
+        let server = Server::own_postgres().await;
+        let database = server.database().await;
+        let owner = PgPool::connect(database.url()).await.unwrap();
+        let app = PgPool::connect_lazy(&app_url(database.url())).unwrap();
+        let fixture = Self { owner, app, database, _server: server };
+
+        fixture.execute(&format!("CREATE ROLE app LOGIN PASSWORD '{}'", password(fixture.database.url()))).await;
+        fixture.execute(TABLES).await;
+        idempotent_runtime::migrate(&fixture.owner).await.unwrap();
+        fixture.execute(&grants()).await;
+        idempotent_runtime::migrate(&fixture.app).await.unwrap();
+        fixture
+    }
+
+    /// Runs statements as the owner.
+    pub(crate) async fn execute(&self, sql: &str) {
+        self.owner.execute(AssertSqlSafe(sql)).await.expect(sql);
+    }
+
+    /// Counts the rows of a `FROM` clause as the owner.
+    pub(crate) async fn count(&self, from: &str) -> i64 {
+        let sql = format!("SELECT count(*) FROM {from}");
+        sqlx::query_scalar(AssertSqlSafe(sql)).fetch_one(&self.owner).await.expect(from)
+    }
+}

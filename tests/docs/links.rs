@@ -1,0 +1,92 @@
+//! Checks the relative links, anchors and repository paths in every Markdown file.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use pulldown_cmark::{BrokenLink, Event, Options, Parser, Tag, TagEnd};
+
+use crate::fixture::repository;
+
+fn markdown_files(directory: &Path) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() && !path.ends_with("target") && !path.ends_with(".git") {
+            files.extend(markdown_files(&path));
+        } else if path.extension().is_some_and(|extension| extension == "md") {
+            files.push(path);
+        }
+    }
+    files
+}
+
+/// Returns the anchors that GitHub derives from a page's headings.
+fn anchors(page: &str) -> Vec<String> {
+    let mut anchors = Vec::new();
+    let mut heading = String::new();
+    for event in Parser::new(page) {
+        match event {
+            Event::Start(Tag::Heading { .. }) => heading.clear(),
+            Event::Text(text) | Event::Code(text) => heading.push_str(&text),
+            Event::End(TagEnd::Heading(_)) => {
+                heading.retain(|c| c.is_alphanumeric() || " -_".contains(c));
+                anchors.push(heading.to_lowercase().replace(' ', "-"));
+            }
+            _ => {}
+        }
+    }
+    anchors
+}
+
+fn resolves(file: &Path, link: &str) -> bool {
+    if link.starts_with("https://") || link.starts_with("http://") {
+        // The crates are not published, so their docs.rs pages do not exist.
+        return !link.contains("docs.rs/idempotent-");
+    }
+    let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
+    let target = if path.is_empty() { file.to_owned() } else { file.parent().unwrap().join(path) };
+    if anchor.is_empty() {
+        return target.exists();
+    }
+    fs::read_to_string(target).is_ok_and(|page| anchors(&page).iter().any(|found| found == anchor))
+}
+
+/// The guide names repository files in code spans, because rustdoc cannot link to them.
+fn is_missing_path(code: &str) -> bool {
+    let is_path = ["docs/", "examples/", "tests/"].iter().any(|directory| code.starts_with(directory));
+    is_path && !code.contains([' ', '*', '{']) && !repository().join(code).exists()
+}
+
+fn broken_links(file: &Path) -> Vec<String> {
+    let page = fs::read_to_string(file).unwrap();
+    let undefined = |link: BrokenLink<'_>| Some((format!("[{}]", link.reference).into(), "".into()));
+    Parser::new_with_broken_link_callback(&page, Options::ENABLE_TABLES, Some(undefined))
+        .filter_map(|event| match event {
+            Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) if !resolves(file, &dest_url) => {
+                Some(dest_url.to_string())
+            }
+            Event::Code(code) if is_missing_path(&code) => Some(code.to_string()),
+            _ => None,
+        })
+        .collect()
+}
+
+#[test]
+fn every_relative_link_resolves() {
+    let files = markdown_files(repository());
+    assert!(files.contains(&repository().join("README.md")));
+    let mut broken = Vec::new();
+    for file in files {
+        broken.extend(broken_links(&file).iter().map(|link| format!("{}: {link}", file.display())));
+    }
+    assert!(broken.is_empty(), "{broken:#?}");
+}
+
+#[test]
+fn missing_files_anchors_and_labels_are_found() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("page.md");
+    let page = "# A `b`, c\n[ok](page.md#a-b-c) [x](gone.md) [x](#gone) [x][gone] `docs/gone.md`";
+    fs::write(&file, page).unwrap();
+    assert_eq!(broken_links(&file), ["gone.md", "#gone", "[gone]", "docs/gone.md"]);
+}

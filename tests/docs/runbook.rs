@@ -1,0 +1,118 @@
+//! Stages each incident of the runbook and resolves it with the page's SQL, under the restricted account.
+
+use idempotent_runtime::{Claim, Outcome, migrate, position, replay};
+use servers::{Database, Server, eventually};
+use sqlx::{AssertSqlSafe, ColumnIndex, Decode, Executor, MySqlPool, Pool, Row as _, SqlitePool, Type};
+
+use crate::fixture::{Fixture, app_url, grants, password, recipes};
+
+const OLD: &str = "billing.grant_credit";
+const NEW: &str = "billing.credit";
+
+#[tokio::test]
+async fn postgres() {
+    let db = Fixture::new().await;
+    resolve_incidents(&db.app).await;
+}
+
+#[tokio::test]
+async fn mariadb() {
+    let server = Server::own_mariadb().await;
+    let database = server.database().await;
+    let owner = MySqlPool::connect(database.url()).await.unwrap();
+    migrate(&owner).await.unwrap();
+    let account = format!("CREATE USER app IDENTIFIED BY '{}';\n{}", password(database.url()), grants());
+    owner.execute(AssertSqlSafe(account)).await.unwrap();
+
+    resolve_incidents(&MySqlPool::connect(&app_url(database.url())).await.unwrap()).await;
+}
+
+#[tokio::test]
+async fn sqlite() {
+    let database = Database::sqlite().await;
+    resolve_incidents(&SqlitePool::connect(database.url()).await.unwrap()).await;
+}
+
+async fn resolve_incidents<DB>(pool: &Pool<DB>)
+where
+    DB: idempotent_runtime::Database,
+    for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
+    for<'r> String: Decode<'r, DB>,
+    for<'r> i64: Decode<'r, DB> + Type<DB>,
+    usize: ColumnIndex<DB::Row>,
+{
+    let [
+        _,
+        oldest,
+        delete_expired,
+        traffic,
+        find_claim,
+        find_position,
+        delete_claim,
+        consumers,
+        merge,
+        merge_mysql,
+        doubled,
+        _,
+    ] = recipes("operating");
+    let run = async |sql: &str| pool.fetch_all(AssertSqlSafe(sql)).await.expect(sql);
+    let first_column = async |sql: &str| run(sql).await.iter().map(|row| row.get_unchecked(0)).collect::<Vec<String>>();
+    let claim = |consumer, key: &str| Claim::new(consumer, key).unwrap().sender("stripe").fingerprint("content");
+    let deliver = async |claim: Claim| replay(pool, &claim, async |_| Ok::<_, sqlx::Error>(1)).await.unwrap();
+
+    migrate(pool).await.unwrap();
+    for key in ["evt_123", "once", "twice", "expired"] {
+        deliver(claim(OLD, key)).await;
+    }
+
+    // Claims grow.
+    run("UPDATE processed_messages SET expires_at = '2026-01-15' WHERE processed_messages.key = 'expired'").await;
+    assert_eq!(run(&format!("{} HAVING min(expires_at) < '2026-01-16'", oldest.replace(';', ""))).await.len(), 1);
+    assert_eq!(run(&traffic).await[0].get::<i64, _>(2), 4);
+    run(&delete_expired).await;
+    assert_eq!(run(&traffic).await[0].get::<i64, _>(2), 3);
+
+    // A message seems lost.
+    deliver(claim(OLD, "a").sequence("order-7", 5)).await;
+    assert_eq!(first_column(&find_claim).await, [OLD]);
+    assert_eq!(run(&find_position).await[0].get::<i64, _>(1), 5);
+
+    // A dead letter has to run again.
+    run(&delete_claim).await;
+    assert_eq!(deliver(claim(OLD, "evt_123")).await, Outcome::Processed(1));
+
+    // A handler was renamed: the new name is behind on order 7, ahead on order 8, and has not seen order 9.
+    deliver(claim(OLD, "b").sequence("order-8", 5)).await;
+    deliver(claim(OLD, "c").sequence("order-9", 5)).await;
+    deliver(claim(NEW, "d").sequence("order-7", 3)).await;
+    deliver(claim(NEW, "e").sequence("order-8", 6)).await;
+    deliver(claim(NEW, "twice")).await;
+    assert_eq!(first_column(&consumers).await, [OLD, NEW]);
+    for _ in 0..2 {
+        run(if DB::NAME == "MySQL" { &merge_mysql } else { &merge }).await;
+    }
+    assert_eq!(first_column(&doubled).await, ["twice"]);
+    assert_eq!(deliver(claim(NEW, "once")).await, Outcome::Replayed(1));
+    for (entity, number) in [("order-7", 5), ("order-8", 6), ("order-9", 5)] {
+        assert_eq!(position(pool, NEW, "stripe", entity).await.unwrap(), Some(number), "{entity}");
+    }
+}
+
+#[tokio::test]
+async fn a_blocked_session_is_listed_with_its_blocker() {
+    let [.., recipe] = recipes::<12>("operating");
+    let db = Fixture::new().await;
+    let mut blocker = db.owner.begin().await.unwrap();
+    let pid: i32 = sqlx::query_scalar("SELECT pg_backend_pid()").fetch_one(&mut *blocker).await.unwrap();
+    blocker.execute("LOCK TABLE accounts").await.unwrap();
+
+    let observe = async {
+        eventually("the blocked session is listed", async || {
+            let rows = db.app.fetch_all(AssertSqlSafe(recipe.as_str())).await.unwrap();
+            rows.iter().any(|row| row.get::<Vec<i32>, _>(2) == [pid])
+        })
+        .await;
+        blocker.rollback().await
+    };
+    tokio::try_join!(db.app.execute("UPDATE accounts SET cents = 0"), observe).unwrap();
+}

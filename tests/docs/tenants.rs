@@ -1,0 +1,69 @@
+//! The recipes of the tenants page.
+
+use crate::fixture::{Fixture, app_url, recipes};
+
+include_page!("tenants");
+
+#[tokio::test]
+async fn row_level_security_separates_tenants_with_the_same_key() {
+    let [policy, _, _, _] = recipes("tenants");
+    let db = Fixture::new().await;
+    db.execute("INSERT INTO invoices (tenant, order_id) VALUES ('other', 'order-1')").await;
+    db.execute(&policy).await;
+
+    for tenant in ["a", "o'brien"] {
+        assert_eq!(on_order(&db.app, tenant, "order-1").await.unwrap(), Outcome::Processed(()));
+        assert_eq!(on_order(&db.app, tenant, "order-1").await.unwrap(), Outcome::Duplicate);
+    }
+
+    let mut tx = begin_for_tenant(&db.app, "a").await.unwrap();
+    create_invoice(&mut tx, "other", "order-2").await.unwrap_err();
+    let visible: Vec<String> = sqlx::query_scalar("SELECT tenant FROM invoices").fetch_all(&mut *tx).await.unwrap();
+    assert_eq!(visible, ["a"]);
+    tx.commit().await.unwrap();
+    assert_eq!(db.count("processed_messages").await, 2);
+}
+
+#[tokio::test]
+async fn a_role_needs_grants_only_if_it_makes_the_claim() {
+    let [policy, role, grant_claims, _] = recipes("tenants");
+    let db = Fixture::new().await;
+    db.execute(&policy).await;
+    db.execute(&role).await;
+    assert_eq!(invoice_as_tenant(&db.app, "a", "order-1").await.unwrap(), Outcome::Processed(1));
+    assert_eq!(invoice_as_tenant(&db.app, "a", "order-1").await.unwrap(), Outcome::Replayed(1));
+
+    let join_as_role = async || {
+        let mut tx = begin_for_tenant(&db.app, "a").await?;
+        sqlx::query("SET LOCAL ROLE tenant_user").execute(&mut *tx).await?;
+        create_invoice(&mut tx, "a", "order-2").await?;
+        tx.commit().await
+    };
+    join_as_role().await.unwrap_err();
+    db.execute(&grant_claims).await;
+    join_as_role().await.unwrap();
+    assert_eq!(db.count("invoices").await, 2);
+}
+
+#[tokio::test]
+async fn each_schema_keeps_and_purges_its_own_claims() {
+    let [_, _, _, grant_schema] = recipes("tenants");
+    let db = Fixture::new().await;
+    for schema in ["tenant_a", "Tenant B"] {
+        let quoted = format!("\"{schema}\"");
+        idempotent_runtime::migrate_in(&db.owner, schema).await.unwrap();
+        db.execute(&format!("CREATE TABLE {quoted}.invoices (LIKE invoices INCLUDING ALL)")).await;
+        db.execute(&grant_schema.replace("tenant_a", &quoted)).await;
+
+        for expected in [Outcome::Processed(()), Outcome::Duplicate] {
+            let mut tx = begin_in_schema(&db.app, schema).await.unwrap();
+            assert_eq!(create_invoice(&mut tx, "same", "order-1").await.unwrap(), expected);
+            tx.commit().await.unwrap();
+        }
+        db.execute(&format!("UPDATE {quoted}.processed_messages SET expires_at = '2020-01-01'")).await;
+    }
+
+    assert_eq!(purge_schema(&app_url(db.database.url()), "Tenant B".to_owned()).await.unwrap(), 1);
+    assert_eq!(db.count("tenant_a.processed_messages").await, 1);
+    assert_eq!(db.count("public.processed_messages").await, 0);
+}

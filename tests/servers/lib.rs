@@ -13,6 +13,7 @@
 #![allow(clippy::missing_panics_doc, reason = "every function panics on failure, which fails the test")]
 
 mod database;
+mod fixture;
 mod port;
 mod process;
 mod program;
@@ -22,6 +23,7 @@ mod service;
 mod wait;
 
 pub use database::Database;
+pub use fixture::PostgresFixture;
 pub use port::free_port;
 pub use proxy::{Cut, Proxy};
 pub use server::Server;

@@ -57,7 +57,7 @@ pub(crate) struct Process {
 
 impl Process {
     /// Initializes a server with the credentials in `url`. For PgBouncer or a standby, `url` is the upstream server.
-    pub(crate) async fn prepare(program: &Program, url: &Url) -> Self {
+    pub(crate) async fn prepare(program: &Program, url: &Url, options: &str) -> Self {
         // Servers refuse to run as root.
         let root = fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0);
         let account = ["setpriv", "--reuid", program.account, "--regid", program.account, "--clear-groups"];
@@ -65,6 +65,7 @@ impl Process {
         let mut words = account.into_iter().filter(|_| root).chain(["sh", "-c", &script]);
         let mut shell = Command::new(words.next().expect("a program"))
             .args(words)
+            .env("options", options)
             .env("user", url.username())
             .env("password", url.password().unwrap_or_default())
             .env("host", url.host_str().unwrap_or_default())

@@ -37,7 +37,8 @@ prepare() {
 }
 serve() {
     exec postgres -D data -p "$port" -c listen_addresses=127.0.0.1 -c unix_socket_directories= \
-        -c max_connections=300 -c fsync="${IDEMPOTENT_TEST_FSYNC:-off}" -c autovacuum=off -c deadlock_timeout=100ms -c log_line_prefix='%m [%p] %d '
+        -c max_connections=300 -c fsync="${IDEMPOTENT_TEST_FSYNC:-off}" -c autovacuum=off -c deadlock_timeout=100ms -c log_line_prefix='%m [%p] %d ' \
+        $options
 }
 ready() { pg_isready --host=127.0.0.1 --port="$port"; }
 "#,
@@ -60,7 +61,8 @@ END
 }
 serve() {
     exec mariadbd --no-defaults --datadir="$PWD/data" --init-file="$PWD/account.sql" --socket="$PWD/socket" \
-        --port="$port" --bind-address=127.0.0.1 --skip-name-resolve --max-connections=300 --loose-debug-no-sync${IDEMPOTENT_TEST_FSYNC:+=0 --innodb-buffer-pool-size=4G}
+        --port="$port" --bind-address=127.0.0.1 --skip-name-resolve --max-connections=300 --loose-debug-no-sync${IDEMPOTENT_TEST_FSYNC:+=0 --innodb-buffer-pool-size=4G} \
+        $options
 }
 ready() { mariadb-admin --no-defaults --protocol=tcp --host=127.0.0.1 --port="$port" ping; }
 "#,
@@ -115,7 +117,7 @@ END
     export HOME="$PWD" ERL_INETRC="$PWD/inetrc" RABBITMQ_ALLOW_INPUT=1 RABBITMQ_NODENAME=tests@localhost
     export RABBITMQ_CONFIG_FILE="$PWD/rabbitmq.conf" RABBITMQ_CONF_ENV_FILE=/dev/null
     export RABBITMQ_ENABLED_PLUGINS_FILE="$PWD/plugins" RABBITMQ_MNESIA_BASE="$PWD" RABBITMQ_LOG_BASE="$PWD"
-    export RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS="-noinput -sname tests@localhost -start_epmd false -dist_listen false -erl_epmd_port 1"
+    export RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS="+S 1 -noinput -sname tests@localhost -start_epmd false -dist_listen false -erl_epmd_port 1"
     exec "${IDEMPOTENT_TEST_RABBITMQ_SERVER:-/usr/lib/rabbitmq/bin/rabbitmq-server}"
 }
 ready() { grep -qi ":$(printf %04x "$port") 00000000:0000 0A" /proc/net/tcp; }

@@ -37,6 +37,11 @@ impl Server {
         Self::start(&POSTGRES, new_account(&POSTGRES)).await
     }
 
+    /// Like [`own_postgres`](Self::own_postgres), with space-separated options that override the defaults.
+    pub async fn own_postgres_with(options: &str) -> Self {
+        Self::start_with(&POSTGRES, new_account(&POSTGRES), options).await
+    }
+
     /// Starts a streaming replica of the PostgreSQL server at this URL.
     pub async fn standby(primary: &str) -> Self {
         Self::start(&POSTGRES, Url::parse(primary).expect("a URL")).await
@@ -45,6 +50,11 @@ impl Server {
     /// Starts a MariaDB server that the test may stop or kill.
     pub async fn own_mariadb() -> Self {
         Self::start(&MARIADB, new_account(&MARIADB)).await
+    }
+
+    /// Like [`own_mariadb`](Self::own_mariadb), with space-separated options that override the defaults.
+    pub async fn own_mariadb_with(options: &str) -> Self {
+        Self::start_with(&MARIADB, new_account(&MARIADB), options).await
     }
 
     /// Starts a RabbitMQ broker.
@@ -84,9 +94,13 @@ impl Server {
         }
     }
 
+    async fn start(program: &Program, url: Url) -> Self {
+        Self::start_with(program, url, "").await
+    }
+
     /// Starts the program on a free port, and puts the port into the URL.
-    async fn start(program: &Program, mut url: Url) -> Self {
-        let process = Process::prepare(program, &url).await;
+    async fn start_with(program: &Program, mut url: Url, options: &str) -> Self {
+        let process = Process::prepare(program, &url, options).await;
         url.set_ip_host(Ipv4Addr::LOCALHOST.into()).expect("a URL with a host");
         url.set_port(Some(free_port())).expect("a URL with a host");
         let mut server = Self { url, process: Some(process) };

@@ -5,7 +5,7 @@ use idempotent_runtime::{Error, Outcome, deliver};
 use crate::suite::harness::{World, claim, record};
 
 #[tokio::test]
-async fn a_claim_lives_and_dies_with_its_transaction() {
+async fn the_claim_commits_or_rolls_back_with_its_transaction() {
     let world = World::new().await;
     for commit in [false, true] {
         let mut tx = world.pool.begin().await.unwrap();
@@ -23,7 +23,7 @@ async fn a_claim_lives_and_dies_with_its_transaction() {
 }
 
 #[tokio::test]
-async fn deliveries_see_it() {
+async fn insert_and_deliver_share_claims() {
     let world = World::new().await;
     let mut tx = world.pool.begin().await.unwrap();
     assert!(claim("by hand").insert(&mut tx).await.unwrap());
@@ -36,7 +36,7 @@ async fn deliveries_see_it() {
 }
 
 #[tokio::test]
-async fn it_waits_for_a_delivery() {
+async fn insert_waits_for_a_delivery() {
     let world = World::new().await;
     for keep in [true, false] {
         let (key, pool) = (if keep { "kept" } else { "given up" }, world.pool.clone());
@@ -58,7 +58,7 @@ async fn it_waits_for_a_delivery() {
 }
 
 #[tokio::test]
-async fn a_missing_table_is_no_duplicate() {
+async fn a_missing_table_is_an_error() {
     let world = World::new().await;
     world.run("DROP TABLE processed_messages").await;
     let mut tx = world.pool.begin().await.unwrap();

@@ -66,7 +66,8 @@ async fn duplicates_are_logged_and_counted() {
         ]
     );
     let log = std::fs::read_to_string(log.path()).unwrap();
-    let lines = log.lines().filter(|line| line.contains("tests.from_")).collect::<Vec<_>>();
+    let lines =
+        log.lines().filter(|line| line.contains("tests.from_") && line.contains("message skipped")).collect::<Vec<_>>();
     assert_eq!(lines.len(), 4, "{log}");
     for word in [" INFO ", "tests.from_stripe", "stripe", "evt_1", "duplicate"] {
         assert!(lines[0].contains(word), "{}", lines[0]);

@@ -48,7 +48,7 @@ async fn only_fresh_items_reach_the_body() {
 }
 
 #[tokio::test]
-async fn by_hand_it_is_the_same() {
+async fn deliver_each_matches_the_attribute() {
     let world = World::new().await;
     for expected in [FRESH, Outcome::Duplicate] {
         let messages = vec![(claim("a"), 1), (claim("b"), 2), (claim("a"), 3)];
@@ -64,7 +64,7 @@ async fn by_hand_it_is_the_same() {
 }
 
 #[tokio::test]
-async fn an_item_without_a_key_refuses_its_batch() {
+async fn an_item_without_a_key_fails_the_batch() {
     let world = World::new().await;
     let refused = import(&world.pool, ids(["a", "b", " ", "c"])).await.unwrap_err();
     assert!(matches!(Error::find(&refused), Some(Error::MissingKey { index: Some(2), .. })), "{refused}");
@@ -110,7 +110,7 @@ async fn batches_in_opposite_order_do_not_deadlock() {
 }
 
 #[tokio::test]
-async fn the_numbers_of_a_batch_count_in_its_order() {
+async fn sequence_numbers_apply_in_input_order() {
     let world = World::new().await;
     let changes = vec![(1, "a", 1), (2, "b", 5), (3, "a", 3), (4, "a", 2), (5, "b", 6)];
     let batch = apply(&world.pool, changes).await.unwrap();

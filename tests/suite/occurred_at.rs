@@ -2,7 +2,9 @@
 
 use std::time::{Duration, SystemTime};
 
-use idempotent_runtime::{Claim, Error, Outcome, Timestamp, UnixMillis, UnixSeconds, deliver, idempotent};
+use idempotent_runtime::{
+    Claim, Disposition, Error, Outcome, Timestamp, UnixMillis, UnixSeconds, deliver, deliver_each, idempotent, purge,
+};
 use sqlx::Transaction;
 
 use crate::Db;
@@ -93,9 +95,42 @@ async fn every_kind_of_timestamp_means_the_same() {
         assert!(matches!(Error::find(&refused), Some(Error::Expired { .. })), "{kind}: {refused}");
         assert!(deliver(HOUR).await.unwrap().is_processed(), "{kind}");
     }
-    // The ends of what a message can say.
+    // The extremes of the range.
     for (time, is_old) in [(i64::MIN, true), (i64::MAX, false)] {
         let claim = Claim::new("tests", time).unwrap().occurred_at(UnixSeconds(time));
         assert_eq!(deliver(&world.pool, &claim, async |tx| record(tx, "m").await).await.is_err(), is_old, "{time}");
+    }
+}
+
+#[tokio::test]
+async fn retention_counts_from_a_future_occurred_at() {
+    let world = World::new().await;
+    let time = SystemTime::now() + Duration::from_mins(10);
+    let short = |key| Claim::new("tests", key).unwrap().retention(Duration::from_millis(1));
+    for expected in [Outcome::Processed(()), Outcome::Duplicate] {
+        let single = short("a").occurred_at(time);
+        assert_eq!(deliver(&world.pool, &single, async |tx| record(tx, "a").await).await.unwrap(), expected);
+        let messages = vec![(short("b").occurred_at(time), ()), (short("undated"), ())];
+        let batch = deliver_each(&world.pool, messages, async |tx, _| record(tx, "b").await).await.unwrap();
+        assert_eq!(batch.outcomes, [expected, Outcome::Processed(())]);
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        assert_eq!(purge(&world.pool).await.unwrap(), 1);
+    }
+}
+
+#[tokio::test]
+async fn a_timestamp_in_the_wrong_unit_does_not_move_the_position() {
+    let world = World::new().await;
+    let now = SystemTime::now().unix_micros() / 1_000_000;
+    let keyed: fn(UnixSeconds) -> Claim = |time| Claim::new("tests", time.0).unwrap().sequence("keyed", time);
+    let keyless: fn(UnixSeconds) -> Claim = |time| Claim::in_sequence("tests", "keyless", time).unwrap();
+    for claim in [keyed, keyless] {
+        let deliver =
+            async |time| deliver(&world.pool, &claim(time).occurred_at(time), async |tx| record(tx, "m").await).await;
+        assert!(deliver(UnixSeconds(now)).await.unwrap().is_processed());
+        let error = deliver(UnixSeconds(now * 1000)).await.unwrap_err();
+        assert!(error.to_string().contains("more than a day in the future"), "{error}");
+        assert_eq!(Disposition::of(&error), Disposition::DeadLetter);
+        assert!(deliver(UnixSeconds(now + 1)).await.unwrap().is_processed());
     }
 }

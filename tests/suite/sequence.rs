@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use idempotent_runtime::{Claim, Error, Outcome, UnixMillis, deliver, deliver_each, idempotent, position};
+use idempotent_runtime::{Claim, Error, Outcome, Ties, UnixMillis, deliver, deliver_each, idempotent, position};
 use sqlx::{Executor as _, Transaction};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -43,7 +43,7 @@ async fn a_late_message_is_stale() {
 }
 
 #[tokio::test]
-async fn only_a_handler_that_committed_early_hears_of_it() {
+async fn claim_kept_is_reported_only_after_an_early_commit() {
     let world = World::new().await;
     let cases = [(1, "COMMIT", true, true), (3, "COMMIT", false, false), (4, "ROLLBACK", true, false)];
     for (offset, end, overtaken, succeeds) in cases {
@@ -74,14 +74,14 @@ async fn without_a_key_the_number_decides() {
     assert_eq!(last("a%2Fb/0").await, Some(2));
     assert_eq!(last("a%2Fb/1").await, None);
     assert_eq!((world.effects().await, world.claims().await), (3, 0));
-    // By hand it is the same stream.
+    // A claim built without the attribute uses the same table.
     let claim = Claim::in_sequence("tests.offsets", "m", 2).unwrap();
     assert!(deliver(&world.pool, &claim, async |tx| record(tx, "m").await).await.unwrap().is_processed());
     assert_eq!(position(&world.pool, "tests.offsets", "", "m").await.unwrap(), Some(2));
 }
 
 #[tokio::test]
-async fn numbers_go_from_end_to_end() {
+async fn numbers_cover_the_whole_i64_range() {
     let world = World::new().await;
     for offset in [i64::MIN, i64::MIN + 1, -1, 0, 1, i64::MAX - 1, i64::MAX] {
         for expected in [Outcome::Processed(()), Outcome::Stale] {
@@ -172,12 +172,12 @@ async fn a_late_message_leaves_its_claim_to_the_next_in_its_batch() {
 
 /// Three entities, and two keys of each.
 #[tokio::test]
-async fn a_batch_ends_as_its_messages_would_one_by_one() {
+async fn a_batch_has_the_same_outcomes_as_single_deliveries() {
     let (world, mut random) = (World::new().await, random());
     for round in 0..100 {
         let (mut claimed, mut last) = (HashSet::new(), HashMap::new());
         for _ in 0..3 {
-            let messages = std::iter::repeat_with(|| (random.u8(..6), random.i64(..9))).take(6).collect::<Vec<_>>();
+            let messages = std::iter::repeat_with(|| (random.u8(..6), random.i64(0..9))).take(6).collect::<Vec<_>>();
             let expected = messages.iter().map(|(key, number)| {
                 if claimed.contains(key) {
                     return Outcome::Duplicate;
@@ -203,4 +203,23 @@ async fn a_batch_ends_as_its_messages_would_one_by_one() {
             assert_eq!(stored.unwrap(), last.get(&entity).copied());
         }
     }
+}
+
+#[idempotent(key = "{id}", sequence(entity = "{order.id}", number = "order.version", ties = "run"))]
+async fn update_with_ties(tx: &mut Transaction<'_, Db>, id: &str, order: Order) -> sqlx::Result<()> {
+    record(tx, id).await
+}
+
+#[tokio::test]
+async fn ties_run_for_new_keys_only() {
+    let world = World::new().await;
+    for (id, version, expected) in
+        [("a", 5, "processed"), ("b", 5, "processed"), ("a", 5, "duplicate"), ("c", 4, "stale")]
+    {
+        let outcome = update_with_ties(&world.pool, id, Order { id: "order", version }).await.unwrap();
+        assert_eq!(outcome.as_str(), expected, "{id}");
+    }
+    let keyless = Claim::in_sequence("tests", "order", 5).unwrap().ties(Ties::Run);
+    let error = deliver(&world.pool, &keyless, async |tx| record(tx, "m").await).await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
 }

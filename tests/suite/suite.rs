@@ -1,6 +1,7 @@
 //! The tests that run on every database, with one module for each guarantee or option.
 
 mod atomicity;
+pub(crate) mod batch;
 mod claim_insert;
 mod clock;
 mod consumers;
@@ -9,13 +10,17 @@ mod duplicates;
 mod each;
 mod fingerprint;
 pub(crate) mod harness;
+mod join;
 mod keys;
 mod migrate;
 mod occurred_at;
 mod one_effect;
 mod payloads;
+mod pool_health;
 mod processed_is_committed;
 mod purge;
 mod replay;
 mod sequence;
+mod spans;
 mod testing_check;
+pub(crate) mod wait;

@@ -49,6 +49,9 @@ use crate::telemetry;
 /// [`CommitUnknown`](crate::Error::CommitUnknown), the database may have ended `transaction`, as MySQL does after a
 /// deadlock. Drop it and start over. After any other error it is still usable, as long as its connection is.
 ///
+/// The handler must return the errors of its statements. MySQL ends the whole transaction on a deadlock, and `join`
+/// cannot turn autocommit off in a transaction that it does not own, so later statements would commit by themselves.
+///
 /// # Cancel safety
 ///
 /// If the future is dropped or the handler panics, **do not commit** `transaction`. It may contain the claim and only

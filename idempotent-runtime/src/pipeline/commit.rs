@@ -35,6 +35,8 @@ impl<DB: Store> Claimed<'_, DB> {
         let sql = match store_values::<DB>(&mut self.transaction, delivery).await {
             Ok(None) => DB::COMMIT.into_sql_str(),
             Ok(Some(rest)) => AssertSqlSafe(format!("{}; {rest}; {}", DB::CHECK_SENTINEL, DB::COMMIT)).into_sql_str(),
+            // The connection is dead, so a rollback would only time out as well.
+            Err(error @ sqlx::Error::Io(_)) => return Err(error),
             Err(error) => {
                 self.roll_back(delivery).await?;
                 return Err(map_aborted::<DB>(error, consumer));

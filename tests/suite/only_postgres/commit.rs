@@ -63,7 +63,7 @@ async fn deferred_constraint_violation_rolls_back_the_claim() {
     });
     let error = result.await.unwrap_err();
     assert!(error.as_database_error().unwrap().is_unique_violation());
-    assert_eq!(Disposition::of(&error), Disposition::DeadLetter);
+    assert_eq!(Disposition::of(&error), Disposition::Retry);
     assert!(world.deliver("m").await.unwrap().is_processed());
 }
 

@@ -1,5 +1,7 @@
 //! Behaviour specific to PostgreSQL.
 
 mod commit;
+mod deferred_in_batch;
 mod pgbouncer;
 mod session_settings;
+mod set_local;

@@ -1,0 +1,58 @@
+//! `wait`: how long a delivery waits for a concurrent one.
+
+use std::time::{Duration, Instant};
+
+use idempotent_runtime::{Error, Outcome, deliver, idempotent};
+use sqlx::{Pool, Transaction};
+use tokio::time::sleep;
+
+use crate::Db;
+use crate::suite::harness::{World, beginning_with, claim, drop_after, record, settings};
+
+#[idempotent(key = "{id}", wait = "0s", consumer = "tests.impatient")]
+async fn impatient(tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<String> {
+    Ok(settings(&mut **tx).await)
+}
+
+/// Holds the claims of `keys` on another pool, as another process would.
+pub(crate) async fn hold(world: &World, keys: &[&str]) -> Transaction<'static, Db> {
+    let mut holder = Pool::<Db>::connect(world.database.url()).await.unwrap().begin().await.unwrap();
+    for key in keys {
+        assert!(claim(key).insert(&mut holder).await.unwrap());
+    }
+    holder
+}
+
+#[tokio::test]
+async fn a_short_wait_ends_before_the_default_and_leaves_no_setting() {
+    let world = World::with(beginning_with(crate::SET_LIMIT).max_connections(1)).await;
+    let before = settings(&world.pool).await;
+    assert_eq!(impatient(&world.pool, "*/ m").await.unwrap(), Outcome::Processed(before.clone()));
+    assert_eq!(impatient(&world.pool, "*/ m").await.unwrap(), Outcome::Duplicate);
+
+    let _holder = hold(&world, &["m"]).await;
+    for wait in [Duration::ZERO, Duration::from_millis(300)] {
+        let start = Instant::now();
+        let error = deliver(&world.pool, &claim("m").wait(wait), async |tx| record(tx, "m").await).await.unwrap_err();
+        assert!(matches!(Error::find(&error), Some(Error::InProgress { .. })), "{error}");
+        assert!((wait..Duration::from_secs(5)).contains(&start.elapsed()), "{:?}", start.elapsed());
+        assert_eq!(settings(&world.pool).await, before);
+    }
+    for polls in 1..10 {
+        let claim = claim("m").wait(Duration::ZERO);
+        let _ = drop_after(polls, deliver(&world.pool, &claim, async |tx| record(tx, "m").await)).await;
+        assert_eq!(settings(&world.pool).await, before, "after {polls} polls");
+    }
+}
+
+#[tokio::test]
+async fn a_long_wait_outlasts_the_default() {
+    let world = World::new().await;
+    let holder = hold(&world, &["m"]).await;
+    let claim = claim("m").wait(Duration::MAX);
+    let (outcome, ()) = tokio::join!(deliver(&world.pool, &claim, async |tx| record(tx, "m").await), async {
+        sleep(Duration::from_millis(5500)).await;
+        holder.commit().await.unwrap();
+    });
+    assert_eq!(outcome.unwrap(), Outcome::Duplicate);
+}

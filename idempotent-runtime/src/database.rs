@@ -4,10 +4,10 @@ use std::pin::Pin;
 
 use sqlx::{Pool, Transaction};
 
-use crate::pipeline::attempt::{Attempts, Miss, Next};
+use crate::pipeline::attempt::{Miss, Next};
 use crate::pipeline::commit::Claimed;
 use crate::pipeline::delivery::{Delivery, Verdict};
-use crate::store::guard::ConnectionGuard;
+use crate::pipeline::session::Session;
 use crate::store::interface::Store;
 use crate::store::schema::Schema;
 use crate::store::snapshot::Snapshot;
@@ -51,14 +51,8 @@ type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// Each method boxes the pipeline function of the same name. The implementations are not generic, so the steps are
 /// compiled once, in this crate, and not again in every crate that has handlers.
 pub trait Dialect: Store + Schema + Snapshot {
-    fn acquire<'a>(
-        attempts: &'a mut Attempts<'_, Self>,
-        delivery: &'a Delivery<'_>,
-    ) -> Boxed<'a, sqlx::Result<ConnectionGuard<Self>>>;
-
-    fn try_claim<'a, 'c: 'a>(
-        attempts: &'a mut Attempts<'_, Self>,
-        guard: &'c mut ConnectionGuard<Self>,
+    fn begin_and_claim<'a, 'c: 'a>(
+        session: &'c mut Session<'_, Self>,
         delivery: &'a mut Delivery<'_>,
     ) -> Boxed<'a, Result<Claimed<'c, Self>, Miss>>;
 
@@ -69,8 +63,7 @@ pub trait Dialect: Store + Schema + Snapshot {
     ) -> Boxed<'a, sqlx::Result<()>>;
 
     fn resolve<'a>(
-        attempts: &'a mut Attempts<'_, Self>,
-        guard: ConnectionGuard<Self>,
+        session: &'a mut Session<'_, Self>,
         delivery: &'a mut Delivery<'_>,
         miss: Miss,
     ) -> Boxed<'a, sqlx::Result<Next>>;
@@ -108,19 +101,11 @@ macro_rules! impl_database {
 
         #[cfg(feature = $feature)]
         impl Dialect for $database {
-            fn acquire<'a>(
-                attempts: &'a mut Attempts<'_, Self>,
-                delivery: &'a Delivery<'_>,
-            ) -> Boxed<'a, sqlx::Result<ConnectionGuard<Self>>> {
-                Box::pin(attempts.acquire(delivery))
-            }
-
-            fn try_claim<'a, 'c: 'a>(
-                attempts: &'a mut Attempts<'_, Self>,
-                guard: &'c mut ConnectionGuard<Self>,
+            fn begin_and_claim<'a, 'c: 'a>(
+                session: &'c mut Session<'_, Self>,
                 delivery: &'a mut Delivery<'_>,
             ) -> Boxed<'a, Result<Claimed<'c, Self>, Miss>> {
-                Box::pin(attempts.try_claim(guard, delivery))
+                Box::pin(session.begin_and_claim(delivery))
             }
 
             fn finish<'a, 'c: 'a>(
@@ -132,12 +117,11 @@ macro_rules! impl_database {
             }
 
             fn resolve<'a>(
-                attempts: &'a mut Attempts<'_, Self>,
-                guard: ConnectionGuard<Self>,
+                session: &'a mut Session<'_, Self>,
                 delivery: &'a mut Delivery<'_>,
                 miss: Miss,
             ) -> Boxed<'a, sqlx::Result<Next>> {
-                Box::pin(attempts.resolve(guard, delivery, miss))
+                Box::pin(session.resolve(delivery, miss))
             }
 
             fn claim_in_savepoint<'a>(

@@ -1,13 +1,15 @@
 //! The main flow: begin, claim, run the handler, commit.
 //!
 //! These functions are compiled for each handler, and the steps that they await only once. Keep them short.
+//! `deliver` has its own copy of the loop in [`process`]; change the two together.
 
 use sqlx::{Pool, Transaction};
 
 use crate::database::{Database, Dialect as _, Joinable};
 use crate::outcome::Outcome;
-use crate::pipeline::attempt::{Attempts, Next};
+use crate::pipeline::attempt::Next;
 use crate::pipeline::delivery::{Delivery, Verdict, Work};
+use crate::pipeline::session::Session;
 
 /// The error of a delivery, by its origin.
 pub(crate) enum Failed<E> {
@@ -25,7 +27,7 @@ impl<E> From<sqlx::Error> for Failed<E> {
 ///
 /// `Some` implies a commit: it is returned only after `finish` has committed the transaction that inserted the claims.
 ///
-/// If this future is dropped, so is `guard`, which rolls back or closes the connection. A `COMMIT` that was already sent
+/// If this future is dropped, so is `session`, which rolls back or closes the connection. A `COMMIT` that was already sent
 /// may still succeed. Either way, the claims and the handler's writes stay or go together.
 pub(crate) async fn process<DB, T, E, F>(
     pool: &Pool<DB>,
@@ -36,11 +38,9 @@ where
     DB: Database,
     F: AsyncFnOnce(&mut Transaction<'_, DB>, &mut Work) -> Result<T, E>,
 {
-    delivery.validate()?;
-    let mut attempts = Attempts::new(pool, delivery);
+    let mut session = Session::new(pool, delivery);
     loop {
-        let mut guard = DB::acquire(&mut attempts, delivery).await?;
-        let miss = match DB::try_claim(&mut attempts, &mut guard, delivery).await {
+        let miss = match DB::begin_and_claim(&mut session, delivery).await {
             Ok(mut claimed) => {
                 let result = handler(&mut claimed.transaction, &mut delivery.work).await;
                 let verdict = Verdict::of(&result);
@@ -49,7 +49,7 @@ where
             }
             Err(miss) => miss,
         };
-        match DB::resolve(&mut attempts, guard, delivery, miss).await? {
+        match DB::resolve(&mut session, delivery, miss).await? {
             Next::Skip => return Ok(None),
             Next::Retry => {}
         }

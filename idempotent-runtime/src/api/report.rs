@@ -24,6 +24,20 @@ pub(super) fn report_single<T, E: From<sqlx::Error>>(
     report_message(span, &delivery.claims[0], result)
 }
 
+/// Reports a single message whose handler ran. It is `Processed` only if the commit, `finished`, also succeeded.
+pub(super) fn report_finished<T, E: From<sqlx::Error>>(
+    span: &Span,
+    claim: &Claim,
+    finished: sqlx::Result<()>,
+    result: Result<T, E>,
+) -> Result<Outcome<T>, E> {
+    let result = match finished {
+        Ok(()) => result.map(Outcome::Processed).map_err(Failed::Handler),
+        Err(error) => Err(Failed::Library(error)),
+    };
+    report_message(span, claim, result)
+}
+
 /// Reports the result of one message.
 pub(super) fn report_message<T, E: From<sqlx::Error>>(
     span: &Span,

@@ -37,7 +37,7 @@ pub enum Next {
 }
 
 /// The attempts of one delivery, and the limits on them.
-pub struct Attempts<'p, DB: Store> {
+pub(crate) struct Attempts<'p, DB: Store> {
     pool: &'p Pool<DB>,
     wait: Duration,
     turn: Option<Turn>,

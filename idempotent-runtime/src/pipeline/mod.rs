@@ -3,7 +3,7 @@
 //! | module | job |
 //! |---|---|
 //! | `delivery` | the state that the steps share |
-//! | `attempt`, `waiting` | get a connection, begin, and retry while another delivery holds the claim |
+//! | `session`, `attempt`, `waiting` | get a connection, begin, and retry while another delivery holds the claim |
 //! | `claims`, `sequence`, `expiry` | insert the claims, and decide which messages run |
 //! | `duplicates` | compare fingerprints, and load values to replay |
 //! | `commit` | commit or roll back |
@@ -20,4 +20,5 @@ mod expiry;
 pub(crate) mod savepoint;
 pub(crate) mod schedule;
 mod sequence;
+pub(crate) mod session;
 mod waiting;

@@ -14,7 +14,7 @@ use super::timeout::{CLEANUP_TIMEOUT, RETRY_TIMEOUT, with_timeout};
 /// A cancelled delivery can leave a running statement, a lock or a changed setting behind. Dropping the guard spawns a
 /// task that waits for the statement and rolls back. The connection counts towards the pool's size until then, so
 /// repeated cancellations cannot fill the server with waiting sessions.
-pub struct ConnectionGuard<DB: Store> {
+pub(crate) struct ConnectionGuard<DB: Store> {
     /// `None` only while the guard is being dropped.
     connection: Option<PoolConnection<DB>>,
     is_clean: bool,

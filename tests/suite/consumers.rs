@@ -137,16 +137,15 @@ async fn a_batch_function_does_not_collide_with_its_handler() {
     assert_eq!(world.effects().await, 2);
 }
 
+/// linkme panics on access if two slices of a program have the same name, even if one is empty.
+#[linkme::distributed_slice]
+static HANDLERS: [u8];
+
 #[tokio::test]
 async fn the_application_can_have_a_distributed_slice_named_handlers() {
-    #[linkme::distributed_slice]
-    static HANDLERS: [u8];
-    #[linkme::distributed_slice(HANDLERS)]
-    static HANDLER: u8 = 7;
-
     let world = World::new().await;
     assert!(mail::generic(&world.pool, 1).await.unwrap().is_processed());
-    assert_eq!(*HANDLERS, [7]);
+    assert!(HANDLERS.is_empty());
 }
 
 #[tokio::test]

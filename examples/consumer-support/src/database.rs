@@ -1,0 +1,33 @@
+//! Connects to the database and creates the tables.
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use sqlx::PgPool;
+use sqlx::postgres::PgPoolOptions;
+
+use crate::settings::required_setting;
+
+/// Shorter than sqlx's 30 seconds, so that an outage is logged promptly and does not hold up a shutdown.
+const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Connects to `DATABASE_URL`, creates the library's tables, runs `schema`, and starts purging expired claims.
+///
+/// # Errors
+///
+/// Fails if the variable is not set, the database is unreachable, or the tables cannot be created.
+pub async fn open_database(schema: &'static str) -> anyhow::Result<PgPool> {
+    let url = required_setting("DATABASE_URL", "postgres://user:password@localhost/app")?;
+    let options = PgPoolOptions::new().acquire_timeout(ACQUIRE_TIMEOUT);
+    let pool = options.connect(&url).await.context("cannot connect to DATABASE_URL")?;
+    idempotent_runtime::migrate(&pool).await?;
+
+    // Without the lock, `CREATE TABLE IF NOT EXISTS` can fail when two instances start at once.
+    let mut tx = pool.begin().await?;
+    sqlx::raw_sql("SELECT pg_advisory_xact_lock(1)").execute(&mut *tx).await?;
+    sqlx::raw_sql(schema).execute(&mut *tx).await?;
+    tx.commit().await?;
+
+    tokio::spawn(idempotent_runtime::purge_every(pool.clone(), Duration::from_hours(1)));
+    Ok(pool)
+}

@@ -1,87 +1,182 @@
-//! Writes records to a mock cluster, whose partitions are shared by two consumers that are killed.
+//! Runs the consumer against PostgreSQL and librdkafka's mock cluster.
 
-use std::fs::{File, read_to_string};
-use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rdkafka::ClientConfig;
 use rdkafka::mocking::MockCluster;
-use rdkafka::producer::{FutureProducer, FutureRecord, Producer as _};
-use servers::Database;
-use sqlx::PgPool;
-use tokio::process::{Child, Command};
-use tokio::time::{sleep, timeout};
+use rdkafka::producer::{DefaultProducerContext, FutureProducer, FutureRecord};
+use servers::{PostgresFixture, Service};
 
 const PARTITIONS: i32 = 4;
-const KILLS: i64 = 2;
-/// How many are written before each kill.
-const RECORDS: i64 = 1000;
+const BROKER_ID: i32 = 1;
+/// Slightly more than the bytes that Kafka adds to a record in a batch of its own.
+const RECORD_OVERHEAD: usize = 85;
+const READY: &str = "waiting for records";
+const CREDIT: &str = r#"{"account":"one","cents":1}"#;
+const EFFECTS: &str = "SELECT sum(cents) FROM accounts";
+const DEAD_LETTERS: &str = "SELECT count(*) FROM dead_letters";
+const RECORDS_DONE: &str = "SELECT sum(number + 1) FROM processed_messages_positions";
 
-fn start(database: &Database, brokers: &str, log: &Path) -> Child {
-    Command::new(env!("CARGO_BIN_EXE_kafka"))
-        .env("DATABASE_URL", database.url())
-        .env("KAFKA_BROKERS", brokers)
-        .stdout(File::options().create(true).append(true).open(log).unwrap())
-        .kill_on_drop(true)
-        .spawn()
-        .unwrap()
+struct Setup {
+    database: PostgresFixture,
+    producer: FutureProducer,
+    cluster: MockCluster<'static, DefaultProducerContext>,
 }
 
-/// Waits until it is so.
-async fn until(condition: impl AsyncFn() -> bool) {
-    let wait = async {
-        while !condition().await {
-            sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(Duration::from_mins(1), wait).await.expect("within a minute");
+impl Setup {
+    async fn new() -> Self {
+        let cluster = MockCluster::new(1).unwrap();
+        cluster.create_topic("credits", PARTITIONS, 1).unwrap();
+        let producer = ClientConfig::new()
+            .set("bootstrap.servers", cluster.bootstrap_servers())
+            .set("message.max.bytes", "10000000")
+            .create()
+            .unwrap();
+        Self { database: PostgresFixture::start().await, producer, cluster }
+    }
+
+    async fn start_consumer(&self, max_attempts: &str) -> Service {
+        let mut consumer = Service::new(env!("CARGO_BIN_EXE_kafka"))
+            .env("DATABASE_URL", self.database.server.url())
+            .env("KAFKA_BROKERS", self.cluster.bootstrap_servers())
+            .env("MAX_ATTEMPTS", max_attempts)
+            .env("RETRY_DELAY_MS", "200");
+        consumer.start_until(READY).await;
+        consumer
+    }
+
+    async fn publish(&self, partition: i32, payload: &str) {
+        let record = FutureRecord::<(), _>::to("credits").partition(partition).payload(payload);
+        self.producer.send(record, Duration::ZERO).await.unwrap();
+    }
+
+    async fn publish_credits(&self, count: i32) {
+        futures_util::future::join_all((0..count).map(|number| self.publish(number % PARTITIONS, CREDIT))).await;
+    }
+
+    /// The mock cluster retains 5 MiB for each partition, and these two records leave no room for a third.
+    async fn publish_two_credits_and_expire_the_rest(&self, partition: i32) {
+        let padding = " ".repeat((5 << 20) - 2 * (CREDIT.len() + RECORD_OVERHEAD));
+        self.publish(partition, CREDIT).await;
+        self.publish(partition, &format!("{CREDIT}{padding}")).await;
+    }
+
+    async fn counts(&self, kills: usize) -> String {
+        let messages = self.database.number(RECORDS_DONE).await;
+        let failing = self.database.number(DEAD_LETTERS).await;
+        let effects = self.database.number(EFFECTS).await;
+        let counts = format!("{messages} messages, {failing} failing, {kills} kills, {effects} effects");
+        println!("{counts}");
+        counts
+    }
 }
 
 #[tokio::test]
-async fn each_record_has_one_effect_and_bad_ones_are_put_aside() {
-    let (database, cluster) = (Database::postgres().await, MockCluster::new(1).unwrap());
-    let brokers = cluster.bootstrap_servers();
-    cluster.create_topic("credits", PARTITIONS, 1).unwrap();
-    let producer: FutureProducer = ClientConfig::new().set("bootstrap.servers", &brokers).create().unwrap();
-    let write = |record: &str, count: i64| {
-        for (partition, _) in (0..PARTITIONS).cycle().zip(0..count) {
-            let record = FutureRecord::<(), _>::to("credits").partition(partition).payload(record);
-            drop(producer.send_result(record).unwrap());
-        }
-        producer.flush(Duration::from_secs(10)).unwrap();
-    };
-    write("no JSON", 1);
-    write(r#"{"account":"\u0000","cents":1}"#, 1); // text that PostgreSQL cannot store
+async fn each_record_takes_effect_once_when_consumers_are_killed() {
+    let setup = Setup::new().await;
+    let mut consumers = [setup.start_consumer("8").await, setup.start_consumer("8").await];
+    setup.publish(0, "not JSON").await;
+    setup.publish(0, r#"{"account":"\u0000","cents":1}"#).await;
 
-    let folder = tempfile::tempdir().unwrap();
-    let log = folder.path().join("log");
-    let mut consumers = [0, 1].map(|_| start(&database, &brokers, &log));
-    let pool = PgPool::connect(database.url()).await.unwrap();
-    let effects = async || {
-        // No table, no effects.
-        let cents = sqlx::query_scalar("SELECT coalesce(sum(cents), 0)::bigint FROM accounts");
-        cents.fetch_one(&pool).await.unwrap_or(0)
-    };
-    for kill in 0..KILLS {
-        // When all is applied, the other consumer has got the partitions of the one that was killed before.
-        until(async || effects().await == kill * RECORDS).await;
-        write(r#"{"account":"one","cents":1}"#, RECORDS);
-        until(async || effects().await > kill * RECORDS + 100).await;
-        let consumer = &mut consumers[usize::from(kill % 2 == 0)];
-        consumer.kill().await.unwrap();
-        *consumer = start(&database, &brokers, &log);
+    for (round, consumer) in consumers.iter_mut().enumerate() {
+        setup.publish_credits(1000).await;
+        setup.database.wait_for(EFFECTS, round * 1000 + 100).await;
+        consumer.kill().await;
+        consumer.start_until(READY).await;
+        setup.database.wait_for(EFFECTS, (round + 1) * 1000).await;
     }
-    until(async || effects().await >= KILLS * RECORDS).await;
-    sleep(Duration::from_secs(1)).await; // an effect too many would come now
 
-    let (log, effects) = (read_to_string(&log).unwrap(), effects().await);
-    println!(
-        "{} records, {KILLS} kills, {} assignments of a partition, {} stale records skipped, {effects} effects",
-        KILLS * RECORDS,
-        log.matches("goes on").count(),
-        log.matches("stale").count()
-    );
-    assert_eq!(effects, KILLS * RECORDS);
-    let aside = sqlx::query_scalar::<_, i64>("SELECT count(*) FROM dead_letters").fetch_one(&pool).await.unwrap();
-    assert_eq!(aside, 2);
+    setup.database.wait_for(RECORDS_DONE, 2002).await;
+    let kills = consumers.iter().map(Service::kills).sum();
+    assert_eq!(setup.counts(kills).await, "2002 messages, 2 failing, 2 kills, 2000 effects");
+}
+
+#[tokio::test]
+async fn a_failing_record_backs_off_and_its_successors_keep_their_attempts() {
+    let setup = Setup::new().await;
+    let mut consumer = setup.start_consumer("3").await;
+    let only_known_customers = "
+        CREATE TABLE customers (name text PRIMARY KEY);
+        INSERT INTO customers VALUES ('one');
+        ALTER TABLE accounts ADD FOREIGN KEY (name) REFERENCES customers";
+    setup.database.execute(only_known_customers).await;
+    consumer.wait_for("resumes at", 4).await;
+
+    let started = Instant::now();
+    tokio::join!(setup.publish(0, r#"{"account":"unknown","cents":1}"#), setup.publish_credits(40));
+    setup.database.wait_for(RECORDS_DONE, 41).await;
+
+    assert!(started.elapsed() >= Duration::from_millis(600));
+    assert_eq!(["retrying", "in 200ms", "in 400ms"].map(|text| consumer.count(text)), [2, 1, 1]);
+    assert_eq!(setup.counts(consumer.kills()).await, "41 messages, 1 failing, 0 kills, 40 effects");
+}
+
+#[tokio::test]
+async fn the_consumer_shuts_down_while_the_broker_is_down() {
+    let setup = Setup::new().await;
+    let mut consumer = setup.start_consumer("1").await;
+    setup.publish_credits(4).await;
+    setup.database.wait_for(RECORDS_DONE, 4).await;
+    setup.cluster.broker_down(BROKER_ID).unwrap();
+    consumer.wait_for("Kafka is unavailable", 1).await;
+    consumer.terminate().await;
+    assert_eq!(setup.counts(consumer.kills()).await, "4 messages, 0 failing, 0 kills, 4 effects");
+}
+
+#[tokio::test]
+async fn expiry_stops_the_consumer_only_if_it_missed_records() {
+    let setup = Setup::new().await;
+    let mut consumer = setup.start_consumer("1").await;
+    for partition in [0, 1] {
+        setup.publish(partition, CREDIT).await;
+        setup.publish(partition, "not JSON").await;
+    }
+    setup.database.wait_for(RECORDS_DONE, 4).await;
+    consumer.terminate().await;
+
+    // Partition 0 ends in a dead letter. So does 1, but its position is behind. Partition 2 has no position.
+    setup.database.execute("UPDATE processed_messages_positions SET number = 0 WHERE entity = 'credits/1'").await;
+    setup.publish(2, "expires before the partition is first read").await;
+    for partition in [0, 1, 2] {
+        setup.publish_two_credits_and_expire_the_rest(partition).await;
+    }
+    consumer.start();
+    consumer.wait_for(": processed", 8).await;
+    consumer.terminate().await;
+
+    setup.publish(0, CREDIT).await;
+    setup.publish_two_credits_and_expire_the_rest(0).await;
+    consumer.start();
+    assert!(!consumer.wait().await.success());
+    assert_eq!(consumer.count("a stored offset is out of range"), 1);
+    assert_eq!(setup.counts(consumer.kills()).await, "11 messages, 2 failing, 0 kills, 8 effects");
+}
+
+#[tokio::test]
+async fn outages_cost_no_attempts_and_shutdown_finishes_the_batch() {
+    let mut setup = Setup::new().await;
+    let mut consumer = setup.start_consumer("1").await;
+
+    let _lock = setup.database.block_writes("accounts").await;
+    setup.publish_credits(100).await;
+    setup.database.wait_for_blocked_write().await;
+    setup.database.server.stop().await;
+    consumer.wait_for("the database is unavailable", 2).await;
+    setup.database.server.restart().await;
+    setup.database.wait_for(RECORDS_DONE, 100).await;
+
+    setup.cluster.broker_down(BROKER_ID).unwrap();
+    consumer.wait_for("Kafka is unavailable", 1).await;
+    setup.cluster.broker_up(BROKER_ID).unwrap();
+    setup.publish_credits(100).await;
+    setup.database.wait_for(RECORDS_DONE, 200).await;
+
+    let lock = setup.database.block_writes("accounts").await;
+    setup.publish_credits(1).await;
+    setup.database.wait_for_blocked_write().await;
+    consumer.signal("TERM").await;
+    consumer.wait_for("shutdown requested", 1).await;
+    drop(lock);
+    assert!(consumer.wait().await.success());
+    assert_eq!(setup.counts(consumer.kills()).await, "201 messages, 0 failing, 0 kills, 201 effects");
 }

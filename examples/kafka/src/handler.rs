@@ -1,0 +1,76 @@
+//! Writes a record to the database, either as a credit or as a dead letter.
+
+use idempotent_runtime::{Claim, Outcome, dead_letter, deliver, idempotent};
+use sqlx::{PgPool, PgTransaction};
+
+pub(crate) const SCHEMA: &str = r#"
+    CREATE TABLE IF NOT EXISTS accounts (name text PRIMARY KEY, cents bigint NOT NULL);
+    CREATE TABLE IF NOT EXISTS dead_letters (
+        partition int,
+        "offset"  bigint,
+        payload   bytea,
+        error     text,
+        PRIMARY KEY (partition, "offset")
+    )"#;
+
+/// Must match `consumer` in the attribute below.
+pub(crate) const CONSUMER: &str = "billing.credits";
+
+/// Must match `entity` in the attribute below.
+pub(crate) fn entity(partition: i32) -> String {
+    format!("credits/{partition}")
+}
+
+pub(crate) struct Record {
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) payload: Vec<u8>,
+    pub(crate) failed_attempts: u32,
+}
+
+#[derive(serde::Deserialize)]
+struct CreditGranted {
+    account: String,
+    cents: i64,
+}
+
+/// Adds a credit to its account.
+///
+/// The offset identifies the record. If the producer can publish an event twice, also give the event's id as `key`.
+#[idempotent(
+    consumer = "billing.credits",
+    sequence(entity = "credits/{record.partition}", number = "record.offset"),
+    batch(name = "grant_credits", over = "record")
+)]
+pub(crate) async fn grant_credit(tx: &mut PgTransaction<'_>, record: &Record) -> sqlx::Result<()> {
+    // Parsing here keeps a malformed record in order: the position cannot pass it until it is dead-lettered.
+    let event: CreditGranted = serde_json::from_slice(&record.payload).map_err(dead_letter)?;
+    sqlx::query("INSERT INTO accounts VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET cents = accounts.cents + $2")
+        .bind(event.account)
+        .bind(event.cents)
+        .execute(&mut **tx)
+        .await?;
+    Ok(())
+}
+
+/// Stores a dead letter and advances the partition's position, in one transaction.
+///
+/// If the position stayed behind, a restart would ask for this record again, and fail once Kafka had deleted it.
+pub(crate) async fn store_dead_letter(
+    pool: &PgPool,
+    record: &Record,
+    error: &sqlx::Error,
+) -> sqlx::Result<Outcome<()>> {
+    let claim = Claim::in_sequence(CONSUMER, entity(record.partition), record.offset)?;
+    deliver(pool, &claim, async |tx| {
+        sqlx::query("INSERT INTO dead_letters VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING")
+            .bind(record.partition)
+            .bind(record.offset)
+            .bind(&record.payload)
+            .bind(error.to_string().replace('\0', "\\0")) // PostgreSQL text cannot contain NUL.
+            .execute(&mut **tx)
+            .await?;
+        Ok(())
+    })
+    .await
+}

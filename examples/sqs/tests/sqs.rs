@@ -1,121 +1,211 @@
-//! Sends messages, some twice and some that are none, to a consumer that is killed.
+//! Runs the consumer against PostgreSQL and Moto, an SQS emulator.
 
-use std::process::Stdio;
-use std::time::Duration;
+use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 use aws_sdk_sqs::Client;
 use aws_sdk_sqs::types::QueueAttributeName as Attribute;
-use servers::{Database, Server};
-use sqlx::PgPool;
-use tokio::process::{Child, Command};
-use tokio::time::{sleep, timeout};
+use servers::{PostgresFixture, Proxy, Server, Service, eventually};
+use tokio::sync::OnceCell;
+use tokio::time::sleep;
 
 #[path = "../src/client.rs"]
 mod client;
 
-fn start(database: &Database, server: &Server, queue: &str) -> Child {
-    Command::new(env!("CARGO_BIN_EXE_sqs"))
-        .env("DATABASE_URL", database.url())
-        .env("AWS_ENDPOINT_URL", server.url())
-        .env("QUEUE_URL", queue)
-        .stderr(Stdio::null()) // what it says of the bad messages
-        .kill_on_drop(true)
-        .spawn()
-        .unwrap()
+const READY: &str = "waiting for messages";
+const EFFECTS: &str = "SELECT sum(cents) FROM accounts";
+const INVALID: [&str; 3] = ["not JSON", r#"{"account":0,"cents":1}"#, r#"{"id":" ","account":0,"cents":1}"#];
+const ACCOUNT: i64 = 0;
+const MISSING_ACCOUNT: i64 = 1;
+
+/// Where the attempt limit is configured.
+enum Limit {
+    RedrivePolicy(u32),
+    Setting(u32),
 }
 
-async fn send(sqs: &Client, queue: &str, body: &str) {
-    sqs.send_message().queue_url(queue).message_body(body).send().await.unwrap();
+struct Setup {
+    consumer: Service,
+    database: PostgresFixture,
+    /// Sits between the consumer and the emulator.
+    proxy: Proxy,
+    sqs: Client,
+    queue: String,
+    dead_letters: String,
+    published: usize,
 }
 
-/// How many messages are in a queue, received or not.
-async fn length(sqs: &Client, queue: &str) -> u32 {
-    let attributes = sqs.get_queue_attributes().queue_url(queue).attribute_names(Attribute::All).send().await.unwrap();
-    let attributes = attributes.attributes.unwrap();
-    let visible = &attributes[&Attribute::ApproximateNumberOfMessages];
-    visible.parse::<u32>().unwrap()
-        + attributes[&Attribute::ApproximateNumberOfMessagesNotVisible].parse::<u32>().unwrap()
-}
+impl Setup {
+    async fn new(limit: Limit) -> Self {
+        static EMULATOR: OnceCell<Server> = OnceCell::const_new();
+        static NEXT_ID: AtomicUsize = AtomicUsize::new(0);
+        let (database, emulator) = tokio::join!(PostgresFixture::start(), EMULATOR.get_or_init(Server::sqs));
+        let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
 
-async fn emptied(sqs: &Client, queue: &str) {
-    let wait = async {
-        while length(sqs, queue).await > 0 {
-            sleep(Duration::from_millis(50)).await;
+        let sqs = client::client(emulator.url());
+        let dead_letters = sqs.create_queue().queue_name(format!("dead-{id}")).send().await.unwrap().queue_url.unwrap();
+        let mut create =
+            sqs.create_queue().queue_name(format!("credits-{id}")).attributes(Attribute::VisibilityTimeout, "4");
+        let mut consumer = Service::new(env!("CARGO_BIN_EXE_sqs"));
+        match limit {
+            Limit::RedrivePolicy(count) => {
+                let target = format!("arn:aws:sqs:us-east-1:123456789012:dead-{id}");
+                let policy = serde_json::json!({ "deadLetterTargetArn": target, "maxReceiveCount": count });
+                create = create.attributes(Attribute::RedrivePolicy, policy.to_string());
+            }
+            Limit::Setting(count) => consumer = consumer.env("MAX_ATTEMPTS", count.to_string()),
         }
-    };
-    timeout(Duration::from_mins(1), wait).await.expect("an empty queue");
-}
+        let queue = create.send().await.unwrap().queue_url.unwrap();
 
-/// Waits until so many cents were credited. The table may not be there yet.
-async fn credited(pool: &PgPool, goal: i64) {
-    let cents = "SELECT sum(cents)::bigint FROM accounts";
-    let wait = async {
-        while !matches!(sqlx::query_scalar::<_, i64>(cents).fetch_one(pool).await, Ok(cents) if cents >= goal) {
-            sleep(Duration::from_millis(2)).await;
-        }
-    };
-    timeout(Duration::from_mins(1), wait).await.expect("credits");
-}
-
-/// Moves the messages back, as a redrive does: each gets another `MessageId`.
-async fn redrive(sqs: &Client, from: &str, to: &str) -> u32 {
-    let count = length(sqs, from).await;
-    for _ in 0..count {
-        let message = sqs.receive_message().queue_url(from).send().await.unwrap().messages.unwrap().remove(0);
-        send(sqs, to, &message.body.unwrap()).await;
-        let delete = sqs.delete_message().queue_url(from).receipt_handle(message.receipt_handle.unwrap());
-        delete.send().await.unwrap();
+        let proxy = Proxy::start(emulator.url()).await;
+        let mut consumer = consumer
+            .env("DATABASE_URL", database.server.url())
+            .env("AWS_ENDPOINT_URL", proxy.url())
+            .env("AWS_EC2_METADATA_DISABLED", "true")
+            .env("QUEUE_URL", &queue);
+        consumer.start_until(READY).await;
+        database.execute("INSERT INTO accounts VALUES (0, 0)").await;
+        Self { consumer, database, proxy, sqs, queue, dead_letters, published: 0 }
     }
-    count
+
+    async fn publish(&mut self, body: &str) {
+        self.published += 1;
+        self.sqs.send_message().queue_url(&self.queue).message_body(body).send().await.unwrap();
+    }
+
+    async fn publish_credits(&mut self, ids: Range<usize>, account: i64) {
+        for id in ids {
+            self.publish(&format!(r#"{{"id":"credit-{id}","account":{account},"cents":1}}"#)).await;
+        }
+    }
+
+    /// Counts the messages in a queue, visible or not.
+    async fn length(&self, queue: &str) -> usize {
+        let response = self.sqs.get_queue_attributes().queue_url(queue).attribute_names(Attribute::All).send().await;
+        let attributes = response.unwrap().attributes.unwrap();
+        let count = |name| attributes[&name].parse::<usize>().unwrap();
+        count(Attribute::ApproximateNumberOfMessages) + count(Attribute::ApproximateNumberOfMessagesNotVisible)
+    }
+
+    async fn wait_until_drained(&self) {
+        eventually("the queue is empty", async || {
+            // The two counts are not one snapshot, so look twice.
+            let first = self.length(&self.queue).await;
+            sleep(Duration::from_millis(200)).await;
+            first == 0 && self.length(&self.queue).await == 0
+        })
+        .await;
+    }
+
+    /// Moves the dead letters back. As in a real redrive, each gets a new `MessageId`.
+    async fn redrive(&mut self) {
+        let receive = self.sqs.receive_message().queue_url(&self.dead_letters).max_number_of_messages(10);
+        for message in receive.send().await.unwrap().messages() {
+            self.publish(message.body().unwrap()).await;
+            let delete = self.sqs.delete_message().queue_url(&self.dead_letters);
+            delete.receipt_handle(message.receipt_handle().unwrap()).send().await.unwrap();
+        }
+    }
+
+    /// Waits for the consumer to finish. Failing messages are those that became dead letters.
+    async fn counts(&self) -> String {
+        self.wait_until_drained().await;
+        let in_table = self.database.number("SELECT count(*) FROM sqs_dead_letters").await;
+        let failing = self.length(&self.dead_letters).await + in_table;
+        let effects = self.database.number(EFFECTS).await;
+        let (messages, kills) = (self.published, self.consumer.kills());
+        let counts = format!("{messages} messages, {failing} failing, {kills} kills, {effects} effects");
+        println!("{counts}");
+        counts
+    }
 }
 
 #[tokio::test]
-async fn each_message_has_one_effect_also_after_a_redrive() {
-    let (database, server) = tokio::join!(Database::postgres(), Server::sqs());
-    let pool = PgPool::connect(database.url()).await.unwrap();
-    let sqs = client::client(server.url());
-    let dead = sqs.create_queue().queue_name("dead").send().await.unwrap().queue_url.unwrap();
-    let policy = r#"{"deadLetterTargetArn":"arn:aws:sqs:us-east-1:123456789012:dead","maxReceiveCount":"4"}"#;
-    let create = sqs.create_queue().queue_name("credits").attributes(Attribute::RedrivePolicy, policy);
-    let queue = create.attributes(Attribute::VisibilityTimeout, "1").send().await.unwrap().queue_url.unwrap();
-
-    for bad in ["no JSON", r#"{"account":0,"cents":1}"#, r#"{"id":" ","account":0,"cents":1}"#] {
-        send(&sqs, &queue, bad).await;
+async fn each_message_takes_effect_once_when_the_consumer_is_killed() {
+    let mut setup = Setup::new(Limit::RedrivePolicy(25)).await;
+    setup.publish_credits(1000..1001, MISSING_ACCOUNT).await;
+    setup.consumer.wait_for("retrying", 1).await;
+    setup.database.execute("INSERT INTO accounts VALUES (1, 0)").await;
+    for payload in INVALID {
+        setup.publish(payload).await;
     }
-    let mut sent = 0;
-    for number in 0..300 {
-        // There is no account 2 yet.
-        let account = if number % 50 == 0 { 2 } else { number % 2 };
-        for _ in 0..=u8::from(number % 5 == 0) {
-            send(&sqs, &queue, &format!(r#"{{"id":"credit-{number}","account":{account},"cents":1}}"#)).await;
-            sent += 1;
+
+    for round in 0..10 {
+        let lock = setup.database.block_writes("accounts").await;
+        let first = round * 15;
+        setup.publish_credits(first..first + 15, ACCOUNT).await;
+        setup.publish_credits(first..first + 3, ACCOUNT).await;
+        setup.database.wait_for_blocked_write().await;
+        // Even rounds kill inside the handler, and odd rounds around the commit.
+        if round % 2 == 1 {
+            drop(lock);
+            sleep(Duration::from_millis(round as u64)).await;
         }
+        setup.consumer.kill().await;
+        setup.consumer.start_until(READY).await;
     }
 
-    let mut consumer = start(&database, &server, &queue);
-    while sqlx::raw_sql("INSERT INTO accounts VALUES (0, 0), (1, 0)").execute(&pool).await.is_err() {
-        sleep(Duration::from_millis(20)).await;
-    }
-    let kills = [5, 30, 60, 90, 120, 150, 180, 210, 240, 270];
-    for goal in kills {
-        // Sometimes before a commit, sometimes between a commit and the deletion.
-        credited(&pool, goal).await;
-        consumer.kill().await.unwrap();
-        consumer = start(&database, &server, &queue);
-    }
-    emptied(&sqs, &queue).await;
+    assert_eq!(setup.counts().await, "184 messages, 3 failing, 10 kills, 151 effects");
+}
 
-    sqlx::raw_sql("INSERT INTO accounts VALUES (2, 0)").execute(&pool).await.unwrap();
-    let moved = redrive(&sqs, &dead, &queue).await;
-    emptied(&sqs, &queue).await;
+#[tokio::test]
+async fn redriven_messages_take_effect_once_unless_they_are_older_than_the_retention() {
+    let mut setup = Setup::new(Limit::RedrivePolicy(2)).await;
+    setup.publish_credits(0..3, MISSING_ACCOUNT).await;
+    setup.publish_credits(0..3, MISSING_ACCOUNT).await;
+    setup.publish(r#"{"id":"from-2020","account":0,"cents":1,"granted_at":1600000000}"#).await;
+    assert_eq!(setup.counts().await, "7 messages, 7 failing, 0 kills, 0 effects");
 
-    let cents = "SELECT cents FROM accounts ORDER BY id";
-    let effects = sqlx::query_scalar::<_, i64>(cents).fetch_all(&pool).await.unwrap();
-    println!(
-        "300 messages, sent {sent} times, {moved} moved back, {} kills, {} effects",
-        kills.len(),
-        effects.iter().sum::<i64>()
-    );
-    assert_eq!(effects, [144, 150, 6]);
-    assert_eq!(length(&sqs, &dead).await, 3);
+    setup.database.execute("INSERT INTO accounts VALUES (1, 0)").await;
+    setup.redrive().await;
+    assert_eq!(setup.counts().await, "14 messages, 1 failing, 0 kills, 3 effects");
+}
+
+#[tokio::test]
+async fn without_a_redrive_policy_failing_messages_back_off_and_go_to_a_table() {
+    let mut setup = Setup::new(Limit::Setting(3)).await;
+    let started = Instant::now();
+    setup.publish("not JSON").await;
+    setup.publish_credits(0..1, MISSING_ACCOUNT).await;
+    setup.publish_credits(1..2, ACCOUNT).await;
+
+    assert_eq!(setup.counts().await, "3 messages, 2 failing, 0 kills, 1 effects");
+    assert!(started.elapsed() >= Duration::from_secs(3));
+    assert_eq!(["retrying", "in 1s", "in 2s"].map(|text| setup.consumer.count(text)), [2, 1, 1]);
+}
+
+#[tokio::test]
+async fn outages_cause_no_dead_letters_and_shutdown_finishes_the_work_in_flight() {
+    let mut setup = Setup::new(Limit::RedrivePolicy(2)).await;
+
+    let _lock = setup.database.block_writes("accounts").await;
+    setup.publish_credits(0..25, ACCOUNT).await;
+    setup.database.wait_for_blocked_write().await;
+    setup.database.server.stop().await;
+    setup.consumer.wait_for("the database is unavailable", 2).await;
+    // The visibility timeout has passed, but the consumer keeps its one batch hidden from others.
+    let request = setup.sqs.get_queue_attributes().queue_url(&setup.queue).attribute_names(Attribute::All);
+    let attributes = request.send().await.unwrap().attributes.unwrap();
+    let hidden: usize = attributes[&Attribute::ApproximateNumberOfMessagesNotVisible].parse().unwrap();
+    assert!((1..=10).contains(&hidden), "{hidden} messages are hidden");
+    setup.database.server.restart().await;
+    setup.database.wait_for(EFFECTS, 25).await;
+
+    setup.wait_until_drained().await;
+    setup.proxy.go_offline();
+    setup.publish_credits(25..50, ACCOUNT).await;
+    setup.consumer.wait_for("SQS is unavailable", 1).await;
+    setup.proxy.go_online();
+    setup.database.wait_for(EFFECTS, 50).await;
+    setup.wait_until_drained().await;
+
+    let lock = setup.database.block_writes("accounts").await;
+    setup.publish_credits(50..51, ACCOUNT).await;
+    setup.database.wait_for_blocked_write().await;
+    setup.consumer.signal("TERM").await;
+    setup.consumer.wait_for("shutdown requested", 1).await;
+    drop(lock);
+    assert!(setup.consumer.wait().await.success());
+    assert_eq!(setup.counts().await, "51 messages, 0 failing, 0 kills, 51 effects");
 }

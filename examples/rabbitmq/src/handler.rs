@@ -1,0 +1,24 @@
+//! The message and its effect on the database.
+
+use idempotent_runtime::idempotent;
+use sqlx::PgTransaction;
+
+pub(crate) const SCHEMA: &str = "CREATE TABLE IF NOT EXISTS accounts (id bigint PRIMARY KEY, cents bigint NOT NULL)";
+
+#[derive(serde::Deserialize)]
+pub(crate) struct CreditGranted {
+    id: String,
+    account: i64,
+    cents: i64,
+}
+
+/// Adds a credit to its account, and returns the new balance.
+#[idempotent(key = "{event.id}")]
+pub(crate) async fn grant_credit(tx: &mut PgTransaction<'_>, event: &CreditGranted) -> sqlx::Result<i64> {
+    // `fetch_one` fails if the account does not exist. That error is retried, since the account may be created later.
+    sqlx::query_scalar("UPDATE accounts SET cents = cents + $1 WHERE id = $2 RETURNING cents")
+        .bind(event.cents)
+        .bind(event.account)
+        .fetch_one(&mut **tx)
+        .await
+}

@@ -1,75 +1,40 @@
-//! Writes each customer one invoice a month, however often the jobs are queued and run.
+//! Writes one invoice for each customer and month, however often the jobs are queued or run.
 //!
-//! `DATABASE_URL=postgres://… cargo run -p jobs -- 2026-10`
+//! ```sh
+//! DATABASE_URL=postgres://… cargo run -p jobs -- 2026-10
+//! ```
+//!
+//! `MAX_ATTEMPTS` and `RETRY_DELAY_MS` tune the retries. Dead letters stay in `apalis.jobs` with the status `Killed`
+//! and their error in `last_result`. `redrive.sql` queues them again.
+
+mod handler;
+mod queue;
+mod worker;
 
 use std::env;
-use std::time::Duration;
 
 use anyhow::Context as _;
-use apalis::prelude::{AbortError, BoxDynError, Data, TaskSink as _, WorkerBuilder};
-use apalis_postgres::{Config, PostgresStorage};
-use idempotent_runtime::{Disposition, idempotent};
-use serde_json::{Value, json};
-use sqlx::{PgPool, PgTransaction};
+use apalis_postgres::PostgresStorage;
+use consumer_support::{RetryPolicy, open_database, run_until_shutdown};
 
-#[derive(serde::Deserialize)]
-struct Invoice {
-    month: String,
-    customer: String,
-}
+use crate::worker::Worker;
 
-/// Writes an invoice.
-///
-/// The key is the purpose of the job, since its id differs each time that it is queued. The claim is kept for ten years, since
-/// somebody may queue an old month again.
-#[idempotent(key = "invoice:{invoice.month}:{invoice.customer}", retention = "3650d")]
-async fn write(tx: &mut PgTransaction<'_>, invoice: &Invoice) -> sqlx::Result<()> {
-    sqlx::query("INSERT INTO invoices (month, customer) VALUES ($1, $2)")
-        .bind(&invoice.month)
-        .bind(&invoice.customer)
-        .execute(&mut **tx)
-        .await?;
-    Ok(())
-}
+const USAGE: &str = "usage: jobs MONTH, for example `cargo run -p jobs -- 2026-10`";
 
-/// Does a job. After an error it runs again, unless that is an `AbortError`.
-///
-/// The queue passes JSON, since a job that does not fit a type would end the worker.
-async fn work(job: Value, pool: Data<PgPool>) -> Result<(), BoxDynError> {
-    let invoice = serde_json::from_value(job).map_err(AbortError::new)?;
-    match write(&pool, &invoice).await {
-        Ok(_) => Ok(()),
-        Err(error) if Disposition::of(&error) == Disposition::DeadLetter => Err(AbortError::new(error).into()),
-        Err(error) => Err(error.into()),
-    }
-}
+/// About 80 minutes of retries.
+const DEFAULT_MAX_ATTEMPTS: u32 = 25;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let database = env::var("DATABASE_URL");
-    let database = database.context("set DATABASE_URL, as in postgres://user:password@localhost/app")?;
-    let month = env::args().nth(1).context("say which month, as in `cargo run -p jobs -- 2026-10`")?;
-
-    let pool = PgPool::connect(&database).await?;
-    idempotent_runtime::migrate(&pool).await?;
-    tokio::spawn(idempotent_runtime::purge_every(pool.clone(), Duration::from_hours(1)));
-    PostgresStorage::setup(&pool).await?;
-    sqlx::raw_sql(
-        "CREATE TABLE IF NOT EXISTS invoices (number bigserial PRIMARY KEY, month text, customer text);
-         CREATE TABLE IF NOT EXISTS customers (id text PRIMARY KEY);
-         INSERT INTO customers SELECT 'cust_' || number FROM generate_series(1, 100) number ON CONFLICT DO NOTHING",
-    )
-    .execute(&pool)
-    .await?;
-
-    // Jobs of a worker that was killed run again after three seconds. Unless set, it takes five minutes.
-    let config = Config::default().queue("invoices").heartbeat_interval(Duration::from_secs(1)).missed_heartbeats(3);
-    let mut queue = PostgresStorage::new(&pool).with_config(config);
-    for customer in sqlx::query_scalar::<_, String>("SELECT id FROM customers").fetch_all(&pool).await? {
-        queue.push(json!({ "month": month, "customer": customer })).await?;
+    let month = env::args().nth(1).context(USAGE)?;
+    if month == "--help" || month == "-h" {
+        println!("{USAGE}");
+        return Ok(());
     }
+    let policy = RetryPolicy::from_env(DEFAULT_MAX_ATTEMPTS)?;
+    let pool = open_database(handler::SCHEMA).await?;
+    PostgresStorage::setup(&pool).await?;
 
-    // A new name each time. Jobs of a killed worker would wait for as long as another one has its name.
-    WorkerBuilder::new(format!("worker-{:x}", fastrand::u64(..))).backend(queue).data(pool).build(work).run().await?;
-    Ok(())
+    queue::enqueue_invoices(&pool, &month, policy.max_attempts()).await?;
+    run_until_shutdown(async |shutdown| Worker { pool, policy, shutdown }.run().await).await
 }

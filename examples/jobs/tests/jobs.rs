@@ -1,58 +1,129 @@
-//! Queues the same invoices again and again, for workers that are killed.
+//! Runs the worker against PostgreSQL, which is also its queue. Every start queues the same 100 invoices.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use servers::Database;
-use sqlx::PgPool;
-use tokio::process::{Child, Command};
+use servers::{PostgresFixture, Service};
 
-/// Starts a worker, which queues the invoices first.
-fn start(database: &Database) -> Child {
-    let mut worker = Command::new(env!("CARGO_BIN_EXE_jobs"));
-    worker.arg("2026-10").env("DATABASE_URL", database.url()).kill_on_drop(true).spawn().unwrap()
+const READY: &str = "waiting for jobs";
+const EFFECTS: &str = "SELECT count(*) FROM invoices";
+const DONE: &str = "SELECT count(*) FROM apalis.jobs WHERE status = 'Done'";
+const DEAD_LETTERS: &str = "SELECT count(*) FROM apalis.jobs WHERE status = 'Killed'";
+
+async fn start_worker(database: &PostgresFixture, max_attempts: &str) -> Service {
+    let mut worker = Service::new(env!("CARGO_BIN_EXE_jobs"))
+        .arg("2026-10")
+        .env("DATABASE_URL", database.server.url())
+        .env("MAX_ATTEMPTS", max_attempts)
+        .env("RETRY_DELAY_MS", "2000");
+    worker.start_until(READY).await;
+    worker
 }
 
-/// Waits until a count is that high. The tables may not be there yet.
-async fn reached(pool: &PgPool, count: &'static str, goal: i64) {
-    let wait = async {
-        while !matches!(sqlx::query_scalar::<_, i64>(count).fetch_one(pool).await, Ok(count) if count >= goal) {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_mins(1), wait).await.expect(count);
+async fn enqueue(database: &PostgresFixture, payload: &str) {
+    let insert = "INSERT INTO apalis.jobs (id, job_type, job) VALUES (apalis.generate_ulid(), 'invoices', $1)";
+    sqlx::query(insert).bind(payload.as_bytes()).execute(&database.pool).await.unwrap();
 }
 
-#[tokio::test]
-async fn each_customer_gets_one_invoice() {
-    let database = Database::postgres().await;
-    let pool = PgPool::connect(database.url()).await.unwrap();
-    let mut worker = start(&database);
-    let kills = [5, 20, 40, 60, 80, 95];
-    for written in kills {
-        reached(&pool, "SELECT count(*) FROM invoices", written).await;
-        worker.kill().await.unwrap();
-        worker = start(&database);
-    }
-    let queued = 100 * (1 + kills.len());
-    reached(&pool, "SELECT count(*) FROM apalis.jobs WHERE status = 'Done'", i64::try_from(queued).unwrap()).await;
+fn invoice(customer: &str) -> String {
+    format!(r#"{{"month":"2026-11","customer":"{customer}"}}"#)
+}
 
-    let runs = sqlx::query_scalar::<_, i64>("SELECT sum(attempts) FROM apalis.jobs").fetch_one(&pool).await.unwrap();
-    let invoices = "SELECT count(*), count(DISTINCT customer) FROM invoices";
-    let (effects, customers) = sqlx::query_as::<_, (i64, i64)>(invoices).fetch_one(&pool).await.unwrap();
-    println!("{customers} invoices, {queued} jobs, {runs} runs, {} kills, {effects} effects", kills.len());
-    assert_eq!((effects, customers), (100, 100));
+async fn counts(database: &PostgresFixture, worker: &Service) -> String {
+    let messages = database.number("SELECT count(*) FROM apalis.jobs").await;
+    let failing = database.number(DEAD_LETTERS).await;
+    let effects = database.number(EFFECTS).await;
+    let counts = format!("{messages} messages, {failing} failing, {} kills, {effects} effects", worker.kills());
+    println!("{counts}");
+    counts
 }
 
 #[tokio::test]
-async fn a_job_that_cannot_run_fails_and_the_next_one_goes_on() {
-    let database = Database::postgres().await;
-    let pool = PgPool::connect(database.url()).await.unwrap();
-    let _worker = start(&database);
-    reached(&pool, "SELECT count(*) FROM invoices", 1).await;
-    for job in ["{}", r#"{"month":"2026-11","customer":""}"#, r#"{"month":"2026-11","customer":"cust_1"}"#] {
-        let queue = "INSERT INTO apalis.jobs (id, job_type, job) VALUES (apalis.generate_ulid(), 'invoices', $1)";
-        sqlx::query(queue).bind(job.as_bytes()).execute(&pool).await.unwrap();
+async fn each_customer_gets_one_invoice_when_the_worker_is_killed() {
+    let database = PostgresFixture::start().await;
+    let mut worker = start_worker(&database, "25").await;
+    for written in [5, 20, 40, 60, 80, 95] {
+        database.wait_for(EFFECTS, written).await;
+        worker.kill().await;
+        worker.start_until(READY).await;
     }
-    reached(&pool, "SELECT count(*) FROM apalis.jobs WHERE status = 'Killed'", 2).await;
-    reached(&pool, "SELECT count(*) FROM invoices WHERE month = '2026-11'", 1).await;
+    database.wait_for(DONE, 700).await;
+    assert_eq!(counts(&database, &worker).await, "700 messages, 0 failing, 6 kills, 100 effects");
+    assert_eq!(database.number("SELECT count(DISTINCT customer) FROM invoices").await, 100);
+}
+
+#[tokio::test]
+async fn failing_jobs_back_off_become_dead_letters_and_can_be_redriven() {
+    let database = PostgresFixture::start().await;
+    let worker = start_worker(&database, "3").await;
+    database.wait_for(DONE, 100).await;
+    database.execute("ALTER TABLE invoices ADD FOREIGN KEY (customer) REFERENCES customers").await;
+
+    let started = Instant::now();
+    for payload in ["not JSON", "{}", &invoice(""), &invoice("unknown"), &invoice("cust_1")] {
+        enqueue(&database, payload).await;
+    }
+    database.wait_for(DEAD_LETTERS, 4).await;
+    assert!(started.elapsed() >= Duration::from_secs(6));
+    assert_eq!(["retrying", "in 2s", "in 4s"].map(|text| worker.count(text)), [2, 1, 1]);
+    assert_eq!(counts(&database, &worker).await, "105 messages, 4 failing, 0 kills, 101 effects");
+
+    database.execute("INSERT INTO customers VALUES ('unknown')").await;
+    database.execute(include_str!("../redrive.sql")).await;
+    database.wait_for(DONE, 102).await;
+    database.wait_for(DEAD_LETTERS, 3).await;
+    assert_eq!(counts(&database, &worker).await, "105 messages, 3 failing, 0 kills, 102 effects");
+}
+
+#[tokio::test]
+async fn an_outage_causes_no_dead_letters_and_shutdown_finishes_running_jobs() {
+    let mut database = PostgresFixture::start().await;
+    let mut worker = start_worker(&database, "1").await;
+    database.wait_for(DONE, 100).await;
+
+    let _lock = database.block_writes("invoices").await;
+    for number in 0..50 {
+        enqueue(&database, &invoice(&format!("cust_{number}"))).await;
+    }
+    database.wait_for_blocked_write().await;
+    database.server.stop().await;
+    worker.wait_for("the job queue is unavailable", 1).await;
+    database.server.restart().await;
+    database.wait_for(DONE, 150).await;
+
+    let lock = database.block_writes("invoices").await;
+    enqueue(&database, &invoice("last")).await;
+    database.wait_for_blocked_write().await;
+    worker.signal("INT").await;
+    worker.wait_for("shutdown requested", 1).await;
+    drop(lock);
+    assert!(worker.wait().await.success());
+    assert_eq!(database.number(DONE).await, 151);
+    assert_eq!(counts(&database, &worker).await, "151 messages, 0 failing, 0 kills, 151 effects");
+}
+
+#[tokio::test]
+async fn the_worker_wakes_up_after_an_empty_fetch_that_outlasts_its_heartbeat() {
+    let database = PostgresFixture::start().await;
+    let worker = start_worker(&database, "25").await;
+    database.wait_for(DONE, 100).await;
+    let slow_fetches = "
+        CREATE FUNCTION pause() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(1.2); RETURN NULL; END';
+        CREATE TRIGGER slow_fetch AFTER UPDATE ON apalis.jobs
+            WHEN (current_query() LIKE '%get_jobs%') EXECUTE FUNCTION pause()";
+    database.execute(slow_fetches).await;
+    database.wait_for("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'", 1).await;
+
+    enqueue(&database, &invoice("cust_1")).await;
+    database.wait_for(EFFECTS, 101).await;
+    assert_eq!(counts(&database, &worker).await, "101 messages, 0 failing, 0 kills, 101 effects");
+}
+
+#[tokio::test]
+async fn an_invalid_setting_is_named_in_the_error() {
+    for (name, value) in [("MAX_ATTEMPTS", "0"), ("MAX_ATTEMPTS", ""), ("RETRY_DELAY_MS", "1s")] {
+        let mut worker = Service::new(env!("CARGO_BIN_EXE_jobs")).arg("2026-10").env(name, value);
+        worker.start();
+        assert!(!worker.wait().await.success());
+        assert_eq!(worker.count(&format!("{name} must be a positive integer")), 1);
+    }
 }

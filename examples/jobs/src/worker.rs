@@ -1,0 +1,100 @@
+//! Runs jobs, and translates their results for apalis.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use apalis::prelude::{
+    AbortError, Attempt, BackendExt as _, BoxDynError, Codec, Data, DeferredError, TaskId, WorkerBuilder,
+    WorkerBuilderExt as _, WorkerError,
+};
+use apalis_postgres::{Config, PostgresStorage};
+use consumer_support::{RetryPolicy, Shutdown, Verdict, outage};
+use idempotent_runtime::dead_letter;
+use sqlx::PgPool;
+
+use crate::handler::write;
+use crate::queue::{QUEUE, postpone};
+
+/// Less than the pool's ten connections, so that one is always free for the heartbeat.
+const CONCURRENCY: usize = 8;
+const WAKE_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Clone)]
+pub(crate) struct Worker {
+    pub(crate) pool: PgPool,
+    pub(crate) policy: RetryPolicy,
+    pub(crate) shutdown: Shutdown,
+}
+
+impl Worker {
+    /// Runs jobs until shutdown. An apalis worker stops at its first database error, so this starts a new one.
+    pub(crate) async fn run(&self) -> anyhow::Result<()> {
+        println!("waiting for jobs in `{QUEUE}`");
+        outage::retry(&self.shutdown, "the job queue", || self.run_apalis_worker()).await?;
+        Ok(())
+    }
+
+    async fn run_apalis_worker(&self) -> Result<(), WorkerError> {
+        // A dead worker's jobs are queued again after three seconds. The default is five minutes.
+        let config = Config::default().queue(QUEUE).heartbeat_interval(Duration::from_secs(1)).missed_heartbeats(3);
+        // apalis sends no heartbeats while fetched jobs wait for a free slot, so fetch them one at a time.
+        let config = config.batch_size(1);
+        let storage = PostgresStorage::<Vec<u8>>::new(&self.pool).with_config(config).with_codec(RawBytes);
+        // Reusing a dead worker's name would keep its heartbeat going, and its jobs would never be released.
+        let name = format!("worker-{:x}", fastrand::u64(..));
+        let worker = WorkerBuilder::new(name).backend(storage).concurrency(CONCURRENCY).data(self.clone());
+
+        let shutdown = self.shutdown.clone();
+        let stop = async move {
+            shutdown.cancelled().await;
+            Ok::<_, WorkerError>(())
+        };
+        let mut running = Box::pin(worker.build(run_job).run_until(stop));
+
+        // apalis 1.0 never wakes up again if its timer fires during a fetch that finds no job. Polling it on our own
+        // timer prevents that. The timeout does not cancel the worker, which is only borrowed.
+        loop {
+            if let Ok(result) = tokio::time::timeout(WAKE_INTERVAL, &mut running).await {
+                return result;
+            }
+        }
+    }
+}
+
+/// Runs one job. An `AbortError` makes it a dead letter, and a `DeferredError` queues it again whatever its limit.
+async fn run_job(payload: Vec<u8>, id: TaskId, attempt: Attempt, worker: Data<Worker>) -> Result<(), BoxDynError> {
+    let Worker { pool, policy, shutdown } = &*worker;
+    let result = match serde_json::from_slice(&payload) {
+        Ok(invoice) => outage::retry_message(shutdown, || write(pool, &invoice)).await.map_err(DeferredError::new)?,
+        Err(error) => Err(dead_letter(error)),
+    };
+    let Err(error) = result else { return Ok(()) };
+
+    let attempt = attempt.current().try_into()?;
+    if let Verdict::RetryAfter(delay) = policy.verdict(attempt, &error)
+        && postpone(pool, &id, attempt, delay).await.map_err(DeferredError::new)?
+    {
+        eprintln!("{id}: retrying in {delay:?}: {error}");
+        Err(error.into())
+    } else {
+        eprintln!("{id}: dead letter: {error}");
+        Err(AbortError::new(error).into())
+    }
+}
+
+/// Leaves parsing to [`run_job`]. With the default JSON codec, one malformed job would stop the worker.
+#[derive(Clone)]
+struct RawBytes;
+
+impl Codec<Vec<u8>> for RawBytes {
+    type Compact = Vec<u8>;
+    type Error = Infallible;
+
+    fn encode(&self, payload: &Vec<u8>) -> Result<Vec<u8>, Infallible> {
+        Ok(payload.clone())
+    }
+
+    fn decode(&self, payload: &Vec<u8>) -> Result<Vec<u8>, Infallible> {
+        Ok(payload.clone())
+    }
+}

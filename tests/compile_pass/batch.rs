@@ -119,6 +119,12 @@ impl<T: KeyPart + Sync> Shop<T> {
         Ok(event.cents)
     }
 
+    #[idempotent(key = "{id}", batch(name = "size_all", over = "id"))]
+    async fn size(_tx: &mut SqliteTransaction<'_>, id: u8) -> sqlx::Result<usize> {
+        static PADDING: usize = 1;
+        Ok(size_of::<Self>() + PADDING)
+    }
+
     #[idempotent(key = "{id}", batch(name = "measure_all", over = "id"))]
     async fn measure(_: &mut SqliteTransaction<'_>, id: &str, mut prefix: String) -> sqlx::Result<usize> {
         prefix += id;

@@ -1,9 +1,9 @@
 #[cfg_attr(doc, doc = " # Idempotency …")]
 async fn capture(
     #[cfg(doc)]
-    pool: &<Tx<'static> as ::idempotent_runtime::__private::Tx>::Pool,
+    pool: &::idempotent_runtime::__private::PoolOf<Tx<'static>>,
     #[cfg(not(doc))]
-    __pool: &<Tx<'static> as ::idempotent_runtime::__private::Tx>::Pool,
+    __pool: &::idempotent_runtime::__private::PoolOf<Tx<'static>>,
     payment: &Payment,
 ) -> ::idempotent_runtime::__private::WithOutcome<Captured> {
     #[cfg(doc)]

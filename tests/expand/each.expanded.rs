@@ -20,28 +20,25 @@ async fn import<DB: Database>(
                 .claim(&[&event.id], &[], &[], &[])
         },
     );
-    return ::idempotent_runtime::__private::delivered_each(
-        __claim,
-        ::idempotent_runtime::__private::process(
-                __pool,
-                __claim,
-                async move |__transaction, __outcomes| {
-                    if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
-                        sqlx::Result<usize>,
-                    > {
-                        return __result;
-                    }
-                    let tx: &mut Transaction<'_, DB> = { __transaction };
-                    let events = ::idempotent_runtime::__private::new_ones(
-                        events,
-                        __outcomes,
-                    );
-                    {
-                        insert_all(tx, &events).await?;
-                        Ok(events.len())
-                    }
-                },
-            )
-            .await,
-    );
+    return ::idempotent_runtime::__private::process_each(
+            __pool,
+            __claim,
+            async move |__transaction, __outcomes| {
+                if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
+                    sqlx::Result<usize>,
+                > {
+                    return __result;
+                }
+                let tx: &mut Transaction<'_, DB> = { __transaction };
+                let events = ::idempotent_runtime::__private::new_messages(
+                    events,
+                    __outcomes,
+                );
+                {
+                    insert_all(tx, &events).await?;
+                    Ok(events.len())
+                }
+            },
+        )
+        .await;
 }

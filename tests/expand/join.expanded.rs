@@ -21,17 +21,23 @@ async fn record(
             &[],
         )
         .wait(::core::time::Duration::from_millis(2000u64));
-    return ::idempotent_runtime::join(
+    return ::idempotent_runtime::__private::process_joined_single(
             tx,
             __claim,
-            async move |__transaction| {
-                if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
-                    ApiResult<Receipt>,
-                > {
-                    return __result;
+            move |__joined, __outcomes| async move {
+                let __transaction = &mut *__joined;
+                let __outcomes = __outcomes.as_slice();
+                let __result = async move {
+                    if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
+                        ApiResult<Receipt>,
+                    > {
+                        return __result;
+                    }
+                    let tx: &mut Transaction<'_, Postgres> = { __transaction };
+                    '_body: { insert(tx, event).await }
                 }
-                let tx: &mut Transaction<'_, Postgres> = { __transaction };
-                '_body: { insert(tx, event).await }
+                    .await;
+                (__joined, __result)
             },
         )
         .await;

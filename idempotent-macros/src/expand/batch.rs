@@ -6,7 +6,10 @@
 use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens as _, quote_spanned};
 use syn::spanned::Spanned as _;
-use syn::{FnArg, Generics, Pat, PatType, ReturnType, Signature, Type, TypeParamBound, TypeReference, WherePredicate};
+use syn::{
+    FnArg, Generics, Pat, PatType, ReturnType, Signature, Type, TypeParamBound, TypeReference, WherePredicate,
+    parse_quote_spanned,
+};
 
 use super::claim::{self, Registration};
 use super::{attributes, closure, docs, signature};
@@ -23,6 +26,7 @@ pub(super) fn expand(mut function: Function, handler: &Handler, options: &Option
     let documented_names = docs::rename_parameters(&mut function);
     function.attributes.push(docs::batch_function(&handler.function.signature.ident, options, batch));
     function.attributes.push(attributes::allow_dead_code());
+    function.attributes.push(parse_quote_spanned!(span=> #[allow(clippy::missing_panics_doc)]));
 
     let runtime = &options.runtime;
     let message = &batch.message;

@@ -37,8 +37,7 @@ pub(super) fn extract(function: &mut Function, handler: &Handler) -> Function {
 fn call(function: &Function) -> TokenStream {
     let span = Span::mixed_site();
     let signature = &function.signature;
-    let is_associated = signature.receiver().is_some() || contains_ident(signature.to_token_stream(), "Self");
-    let prefix = is_associated.then(|| quote_spanned!(span=> Self::));
+    let prefix = is_associated(function).then(|| quote_spanned!(span=> Self::));
     let name = &signature.ident;
     let generics = signature.generics.params.iter().filter_map(|parameter| match parameter {
         GenericParam::Type(parameter) => Some(&parameter.ident),
@@ -47,6 +46,16 @@ fn call(function: &Function) -> TokenStream {
     });
     let arguments = signature.inputs.iter().map(argument);
     quote_spanned!(span=> #prefix #name::<#(#generics),*>(#(#arguments),*).await)
+}
+
+/// Returns whether the function is certainly inside an `impl` or a trait.
+fn is_associated(function: &Function) -> bool {
+    let in_body = |name| contains_ident(function.body.stream(), name);
+    // In an item that the body declares, `Self` refers to that item.
+    let declares_self = ["impl", "trait", "struct", "enum"].into_iter().any(in_body);
+    function.signature.receiver().is_some()
+        || contains_ident(function.signature.to_token_stream(), "Self")
+        || (in_body("Self") && !declares_self)
 }
 
 fn argument(input: &FnArg) -> Option<TokenStream> {

@@ -11,12 +11,12 @@ struct Message {
 #[idempotent(key = "{message.id}")]
 async fn conditional(
     tx: &mut SqliteTransaction<'_>,
-    #[cfg(any())] gone: Nowhere,
-    #[cfg(all())] message: &Message,
-    #[cfg(any())] message: &Nowhere,
-    #[cfg(any())] _: Nowhere,
-    #[cfg(any())] Nowhere { field, .. }: Nowhere,
-    #[cfg(all())]
+    #[cfg(false)] gone: Nowhere,
+    #[cfg(true)] message: &Message,
+    #[cfg(false)] message: &Nowhere,
+    #[cfg(false)] _: Nowhere,
+    #[cfg(false)] Nowhere { field, .. }: Nowhere,
+    #[cfg(true)]
     #[claim]
     claim: &Claim,
 ) -> sqlx::Result<String> {
@@ -25,7 +25,7 @@ async fn conditional(
 }
 
 #[idempotent(key = "{id}")]
-async fn conditional_transaction(#[cfg(all())] tx: &mut SqliteTransaction<'_>, id: u64) -> sqlx::Result<u64> {
+async fn conditional_transaction(#[cfg(true)] tx: &mut SqliteTransaction<'_>, id: u64) -> sqlx::Result<u64> {
     sqlx::query("SELECT 1").execute(&mut **tx).await?;
     Ok(id)
 }
@@ -35,9 +35,9 @@ async fn conditional_field(
     _: &mut SqliteTransaction<'_>,
     Message {
         id,
-        #[cfg(any())]
+        #[cfg(false)]
         nowhere,
-        #[cfg(all())]
+        #[cfg(true)]
         body,
         ..
     }: Message,
@@ -47,10 +47,10 @@ async fn conditional_field(
 
 #[idempotent(key = "{id}", sender = "{source}")]
 async fn conditional_claim(
-    #[cfg(all())] _: &mut SqliteTransaction<'_>,
+    #[cfg(true)] _: &mut SqliteTransaction<'_>,
     id: u64,
-    #[cfg(all())] source: &str,
-    #[cfg(any())]
+    #[cfg(true)] source: &str,
+    #[cfg(false)]
     #[claim]
     claim: &Claim,
 ) -> sqlx::Result<u64> {

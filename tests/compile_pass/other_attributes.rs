@@ -40,7 +40,7 @@ impl Ledger {
 #[idempotent(key = "{event.id}")]
 #[cfg_attr(all(), allow(unused_mut))]
 #[cfg_attr(any(), nonsense)]
-#[cfg(all())]
+#[cfg(true)]
 #[doc(alias = "other")]
 async fn built_in(mut tx: &mut SqliteTransaction<'_>, event: &Event, unused: u8) -> sqlx::Result<u64> {
     Ok(event.id)
@@ -53,7 +53,7 @@ async fn conditional(tx: &mut SqliteTransaction<'_>, event: &Event) -> sqlx::Res
 }
 
 #[idempotent(key = "{event.id}")]
-#[cfg(any())]
+#[cfg(false)]
 async fn absent(tx: &mut Nowhere, event: &Nowhere) -> Nowhere {}
 
 #[idempotent(key = "{id}")]

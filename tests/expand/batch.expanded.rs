@@ -36,6 +36,7 @@ async fn grant_credit(
 }
 /// # Idempotency …
 #[allow(dead_code)]
+#[allow(clippy::missing_errors_doc, clippy::missing_panics_doc)]
 async fn grant_credits(
     #[cfg(doc)]
     pool: &::idempotent_runtime::__private::PgPool,

@@ -26,7 +26,10 @@ pub(super) fn expand(mut function: Function, handler: &Handler, options: &Option
     let documented_names = docs::rename_parameters(&mut function);
     function.attributes.push(docs::batch_function(&handler.function.signature.ident, options, batch));
     function.attributes.push(attributes::allow_dead_code());
-    function.attributes.push(parse_quote_spanned!(span=> #[allow(clippy::missing_panics_doc)]));
+    // Clippy does not read generated documentation.
+    function
+        .attributes
+        .push(parse_quote_spanned!(span=> #[allow(clippy::missing_errors_doc, clippy::missing_panics_doc)]));
 
     let runtime = &options.runtime;
     let message = &batch.message;

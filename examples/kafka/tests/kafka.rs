@@ -23,15 +23,19 @@ struct Setup {
     cluster: MockCluster<'static, DefaultProducerContext>,
 }
 
+fn connect(cluster: &MockCluster<'_, DefaultProducerContext>) -> FutureProducer {
+    ClientConfig::new()
+        .set("bootstrap.servers", cluster.bootstrap_servers())
+        .set("message.max.bytes", "10000000")
+        .create()
+        .unwrap()
+}
+
 impl Setup {
     async fn new() -> Self {
         let cluster = MockCluster::new(1).unwrap();
         cluster.create_topic("credits", PARTITIONS, 1).unwrap();
-        let producer = ClientConfig::new()
-            .set("bootstrap.servers", cluster.bootstrap_servers())
-            .set("message.max.bytes", "10000000")
-            .create()
-            .unwrap();
+        let producer = connect(&cluster);
         Self { database: PostgresFixture::start().await, producer, cluster }
     }
 
@@ -168,6 +172,8 @@ async fn outages_cost_no_attempts_and_shutdown_finishes_the_batch() {
     setup.cluster.broker_down(BROKER_ID).unwrap();
     consumer.wait_for("Kafka is unavailable", 1).await;
     setup.cluster.broker_up(BROKER_ID).unwrap();
+    // Child processes inherit the mock's sockets, so the old producer never saw its connection close.
+    setup.producer = connect(&setup.cluster);
     setup.publish_credits(100).await;
     setup.database.wait_for(RECORDS_DONE, 200).await;
 

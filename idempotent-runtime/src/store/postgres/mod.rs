@@ -9,14 +9,14 @@ mod values;
 
 use std::time::Duration;
 
-use sqlx::postgres::{PgConnection, PgDatabaseError, PgSeverity};
+use sqlx::postgres::{PgConnection, PgDatabaseError, PgRow, PgSeverity};
 use sqlx::{
     AssertSqlSafe, Connection as _, Executor as _, FromRow, PgTransaction, Postgres, Row as _, SqlSafeStr as _, SqlStr,
 };
 
 use self::lock_wait::{PgQuery, fetch_bounded};
 use super::interface::{BeginOptions, Failure, Inserted, Scope, Store};
-use super::rows::{NewClaim, NewPosition, NewValue, PositionColumns, PrimaryKey, StoredClaim, StoredPosition};
+use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition};
 use super::token::FORMAT_1_TOKEN;
 use crate::options::Ties;
 
@@ -128,8 +128,7 @@ impl Store for Postgres {
     ) -> sqlx::Result<Vec<StoredPosition>> {
         let row =
             fetch_bounded(connection, sql::LOCK_POSITIONS, lock_wait, |query| bind_positions(query, positions)).await?;
-        let stored: Vec<PositionColumns> = row.try_get("positions")?;
-        Ok(stored.into_iter().map(StoredPosition::new).collect())
+        decode_positions(&row)
     }
 
     async fn update_positions(connection: &mut PgConnection, positions: &[NewPosition<'_>]) -> sqlx::Result<()> {
@@ -221,6 +220,20 @@ fn bind_positions(query: PgQuery, positions: &[NewPosition<'_>]) -> PgQuery {
     bind_keys(query, &column(positions, |position| position.primary_key))
         .bind(column(positions, |position| position.number))
         .bind(column(positions, |position| position.token))
+}
+
+/// Turns the parallel arrays of [`sql::LOCK_POSITIONS`] into rows.
+fn decode_positions(row: &PgRow) -> sqlx::Result<Vec<StoredPosition>> {
+    let consumers: Vec<String> = row.try_get("consumers")?;
+    let senders: Vec<String> = row.try_get("senders")?;
+    let entities: Vec<String> = row.try_get("entities")?;
+    let numbers: Vec<i64> = row.try_get("numbers")?;
+    let tokens: Vec<i64> = row.try_get("tokens")?;
+    let mut positions = Vec::new();
+    for (index, ((consumer, sender), entity)) in consumers.into_iter().zip(senders).zip(entities).enumerate() {
+        positions.push(StoredPosition::new((consumer, sender, entity, numbers[index], tokens[index])));
+    }
+    Ok(positions)
 }
 
 /// Collects one field of each row, to bind as an array.

@@ -1,30 +1,28 @@
 //! PostgreSQL's statements for claims and positions.
 
-use super::lock_wait::bounded;
+use super::lock_wait::{Bounded, bounded};
 
 /// Cheaper than [`INSERT_CLAIMS`] with arrays of one element. `greatest` ignores a NULL `occurred_at`.
-pub(super) const INSERT_CLAIM: &str = bounded!(
-    "INSERT INTO processed_messages (consumer, sender, key, token, fingerprint, expires_at)
-    SELECT $3, $4, $5, $6, $7,
-        greatest(clock_timestamp(), timestamptz 'epoch' + $8 * interval '1 microsecond') + $9 * interval '1 microsecond'
-    FROM settings WHERE is_bounded
-    ON CONFLICT (consumer, sender, key) DO NOTHING
-    RETURNING token",
-    "array_agg(token) AS tokens, current_setting('role') AS role, current_setting('search_path') AS search_path"
-);
+pub(super) const INSERT_CLAIM: Bounded = bounded! {
+    into: "processed_messages (consumer, sender, key, token, fingerprint, expires_at)",
+    select: "$2, $3, $4, $5, $6,
+        greatest(clock_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond') + $8 * interval '1 microsecond'",
+    on_conflict: "(consumer, sender, key) DO NOTHING",
+    returning: "token",
+    result: "array_agg(token) AS tokens, current_setting('role') AS role, current_setting('search_path') AS search_path",
+};
 
-pub(super) const INSERT_CLAIMS: &str = bounded!(
-    "INSERT INTO processed_messages (consumer, sender, key, token, fingerprint, expires_at)
-    SELECT consumer, sender, key, token, fingerprint,
+pub(super) const INSERT_CLAIMS: Bounded = bounded! {
+    into: "processed_messages (consumer, sender, key, token, fingerprint, expires_at)",
+    select: "consumer, sender, key, token, fingerprint,
         greatest(clock_timestamp(), timestamptz 'epoch' + occurred_at * interval '1 microsecond')
-            + retention * interval '1 microsecond'
-    FROM settings, unnest($3::text[], $4::text[], $5::text[], $6::bigint[], $7::bytea[], $8::bigint[], $9::bigint[])
-        AS message (consumer, sender, key, token, fingerprint, occurred_at, retention)
-    WHERE is_bounded
-    ON CONFLICT (consumer, sender, key) DO NOTHING
-    RETURNING token",
-    "array_agg(token) AS tokens, current_setting('role') AS role, current_setting('search_path') AS search_path"
-);
+            + retention * interval '1 microsecond'",
+    from: "unnest($2::text[], $3::text[], $4::text[], $5::bigint[], $6::bytea[], $7::bigint[], $8::bigint[])
+        AS message (consumer, sender, key, token, fingerprint, occurred_at, retention)",
+    on_conflict: "(consumer, sender, key) DO NOTHING",
+    returning: "token",
+    result: "array_agg(token) AS tokens, current_setting('role') AS role, current_setting('search_path') AS search_path",
+};
 
 pub(super) const FETCH_CLAIM: &str = "
     SELECT consumer, sender, key, token, fingerprint, value FROM processed_messages
@@ -38,30 +36,30 @@ pub(super) const DELETE_CLAIMS: &str = "
     DELETE FROM processed_messages
     WHERE (consumer, sender, key) IN (SELECT * FROM unnest($1::text[], $2::text[], $3::text[]))";
 
-/// `$8` is `FORMAT_1_TOKEN`, `$9` its divisor, and `$10` says whether ties run.
-pub(super) const ADVANCE_POSITION: &str = bounded!(
-    "INSERT INTO processed_messages_positions AS last (consumer, sender, entity, number, token)
-    SELECT $3, $4, $5, $6, $7
-    FROM settings WHERE is_bounded
-    ON CONFLICT (consumer, sender, entity) DO UPDATE
-    SET number = excluded.number, token = excluded.token, updated_at = excluded.updated_at
-    WHERE last.number / CASE WHEN last.token = $8 THEN $9 ELSE 1 END < excluded.number
-        OR last.number / CASE WHEN last.token = $8 THEN $9 ELSE 1 END = excluded.number AND $10
-    RETURNING token",
-    "count(*) > 0 AS advanced"
-);
+/// `$7` is `FORMAT_1_TOKEN`, `$8` its divisor, and `$9` says whether ties run.
+pub(super) const ADVANCE_POSITION: Bounded = bounded! {
+    into: "processed_messages_positions AS last (consumer, sender, entity, number, token)",
+    select: "$2, $3, $4, $5, $6",
+    on_conflict: "(consumer, sender, entity) DO UPDATE
+        SET number = excluded.number, token = excluded.token, updated_at = excluded.updated_at
+        WHERE last.number / CASE WHEN last.token = $7 THEN $8 ELSE 1 END < excluded.number
+            OR last.number / CASE WHEN last.token = $7 THEN $8 ELSE 1 END = excluded.number AND $9",
+    returning: "token",
+    result: "count(*) > 0 AS advanced",
+};
 
-/// The update changes nothing. It makes `RETURNING` include the existing rows, at their latest version.
-pub(super) const LOCK_POSITIONS: &str = bounded!(
-    "INSERT INTO processed_messages_positions AS last (consumer, sender, entity, number, token)
-    SELECT consumer, sender, entity, number, token
-    FROM settings, unnest($3::text[], $4::text[], $5::text[], $6::bigint[], $7::bigint[])
-        AS message (consumer, sender, entity, number, token)
-    WHERE is_bounded
-    ON CONFLICT (consumer, sender, entity) DO UPDATE SET number = last.number
-    RETURNING consumer, sender, entity, number, token",
-    "array_agg((consumer, sender, entity, number, token)) AS positions"
-);
+/// The update changes nothing. It makes `RETURNING` include the existing rows, at their latest version. The result has
+/// an array for each column, because Citus cannot return an array of records.
+pub(super) const LOCK_POSITIONS: Bounded = bounded! {
+    into: "processed_messages_positions AS last (consumer, sender, entity, number, token)",
+    select: "consumer, sender, entity, number, token",
+    from: "unnest($2::text[], $3::text[], $4::text[], $5::bigint[], $6::bigint[])
+        AS message (consumer, sender, entity, number, token)",
+    on_conflict: "(consumer, sender, entity) DO UPDATE SET number = last.number",
+    returning: "consumer, sender, entity, number, token",
+    result: "array_agg(consumer) AS consumers, array_agg(sender) AS senders, array_agg(entity) AS entities,
+        array_agg(number) AS numbers, array_agg(token) AS tokens",
+};
 
 /// An upsert, because it always uses the primary key. The plan of a join would depend on the table's statistics.
 pub(super) const UPDATE_POSITIONS: &str = "

@@ -1,5 +1,7 @@
 //! Shared fixtures: a migrated database with an `effects` table, and helpers that deliver messages to it.
 
+mod citus;
+
 use std::env;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -22,6 +24,7 @@ pub(crate) struct World {
     /// A separate connection, which sees only committed data.
     observer: Pool<Db>,
     pub(crate) database: servers::Database,
+    _citus: Option<citus::DistributedDatabase>,
 }
 
 impl World {
@@ -33,8 +36,9 @@ impl World {
         let database = crate::database().await;
         let pool = options.connect(database.url()).await.unwrap();
         let observer = PoolOptions::new().max_connections(1).connect(database.url()).await.unwrap();
-        let world = Self { pool, observer, database };
-        idempotent_runtime::migrate(&world.pool).await.unwrap();
+        idempotent_runtime::migrate(&pool).await.unwrap();
+        let citus = citus::DistributedDatabase::create(database.url()).await;
+        let world = Self { pool, observer, database, _citus: citus };
         world.run("CREATE TABLE effects (id varchar(100) NOT NULL)").await;
         world
     }

@@ -1,0 +1,138 @@
+"""Compares a round's log with the database. Uses no library code, only the layout of its two tables."""
+
+import subprocess
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from typing import NamedTuple
+from urllib.parse import urlsplit
+
+# These mirror message.rs. Ids from MESSAGES upwards are poison messages, which always fail.
+MESSAGES = 1000
+KINDS = 6
+SEQUENCE_KINDS = (1, 4)
+NO_MESSAGE = -1
+
+
+class Event(NamedTuple):
+    message: int
+    kind: str
+    detail: str
+    line: str
+
+
+class Effect(NamedTuple):
+    run: int
+    message: int
+    payer: int
+    payee: int
+    cents: int
+
+
+class Violation(NamedTuple):
+    message: int
+    problem: str
+
+
+def parse_event(line: str) -> Event:
+    _seconds, _process, message, text = line.split(" ", 3)
+    kind, _, detail = text.partition(" ")
+    return Event(NO_MESSAGE if message == "-" else int(message), kind, detail, line)
+
+
+def query(url: str, sql: str) -> list[list[int]]:
+    """Fetches rows of integers with the database's command-line client."""
+    parts = urlsplit(url)
+    if parts.scheme == "postgres":
+        client = ["psql", url, "-XAtF\t", "-c", sql]
+    elif parts.scheme == "mysql":
+        login = [f"-h{parts.hostname}", f"-P{parts.port}", f"-u{parts.username}", f"-p{parts.password}"]
+        client = ["mariadb", "--no-defaults", *login, "-NBe", sql, parts.path[1:]]
+    else:
+        client = ["sqlite3", "-separator", "\t", parts.path, sql]
+    output = subprocess.check_output(client, text=True)
+    return [[int(cell) for cell in line.split("\t")] for line in output.splitlines()]
+
+
+def check(url: str, log: list[Event]) -> Iterator[Violation]:
+    effects = [Effect(*row) for row in query(url, "SELECT run, message, payer, payee, cents FROM effects ORDER BY id")]
+    yield from check_effects(url, effects)
+    yield from check_acknowledgements(log, effects)
+    yield from check_order(url, log, effects)
+    yield from check_callers(url, log)
+    for event in log:
+        if event.kind == "unexpected-exit":
+            yield Violation(NO_MESSAGE, f"a consumer exited by itself: {event.detail}")
+
+
+def check_effects(url: str, effects: list[Effect]) -> Iterator[Violation]:
+    counts = Counter(effect.message for effect in effects)
+    for message, count in counts.items():
+        if count > (1 if message < MESSAGES else 0):
+            yield Violation(message, f"too many effects: {count}")
+
+    claims = {key for [key] in query(url, "SELECT m.key FROM processed_messages m WHERE consumer <> 'expired'")}
+    for message in claims - counts.keys():
+        yield Violation(message, "claim without an effect")
+    for message in counts.keys() - claims:
+        yield Violation(message, "effect without a claim")
+
+    balances: Counter[int] = Counter()
+    for effect in effects:
+        balances[effect.payer] -= effect.cents
+        balances[effect.payee] += effect.cents
+    for account, cents in query(url, "SELECT id, cents FROM accounts"):
+        if cents != balances[account]:
+            yield Violation(NO_MESSAGE, f"account {account} holds {cents}, but its effects sum to {balances[account]}")
+
+
+def check_acknowledgements(log: list[Event], effects: list[Effect]) -> Iterator[Violation]:
+    committed_runs = {effect.message: effect.run for effect in effects}
+    outcomes: defaultdict[int, list[str]] = defaultdict(list)
+    for event in log:
+        if event.kind == "ack":
+            outcomes[event.message].append(event.detail)
+        elif event.kind == "run" and event.message in outcomes:
+            # A real broker would not have redelivered it, so the message would have been lost.
+            if committed_runs.get(event.message) == int(event.detail):
+                yield Violation(event.message, "acknowledged before the run that committed")
+
+    for message, results in outcomes.items():
+        if results.count("processed") > 1:
+            yield Violation(message, "reported as processed twice")
+        is_stale = message % KINDS in SEQUENCE_KINDS and set(results) == {"stale"}
+        if message not in committed_runs and not is_stale:
+            yield Violation(message, "acknowledged without an effect")
+    for message in set(range(MESSAGES)) - outcomes.keys():
+        yield Violation(message, "never acknowledged")
+
+
+def check_order(url: str, log: list[Event], effects: list[Effect]) -> Iterator[Violation]:
+    latest: dict[int, int] = {}
+    for effect in effects:
+        if effect.message % KINDS in SEQUENCE_KINDS:
+            if latest.get(effect.payer, -1) > effect.message:
+                yield Violation(effect.message, "applied after a later message of its entity")
+            latest[effect.payer] = effect.message
+    rows = query(url, "SELECT entity, number FROM processed_messages_positions")
+    positions = {entity: number for entity, number in rows}
+    if latest != positions:
+        yield Violation(NO_MESSAGE, f"the latest messages are {latest}, but the positions are {positions}")
+
+    for event in log:
+        if event.kind == "batch" and event.message % KINDS in SEQUENCE_KINDS:
+            failed: set[str] = set()
+            for entity, result in (item.split(":") for item in event.detail.split()):
+                if result == "failed":
+                    failed.add(entity)
+                elif result == "processed" and entity in failed:
+                    yield Violation(event.message, f"its batch continued past a failure of entity {entity}")
+
+
+def check_callers(url: str, log: list[Event]) -> Iterator[Violation]:
+    """Checks that `join` neither committed nor rolled back what its caller wrote."""
+    committed = {call for [call] in query(url, "SELECT id FROM callers")}
+    for event in log:
+        if event.kind == "caller-commit" and int(event.detail) not in committed:
+            yield Violation(event.message, f"caller {event.detail} committed, but its write is missing")
+        if event.kind == "caller-rollback" and int(event.detail) in committed:
+            yield Violation(event.message, f"caller {event.detail} rolled back, but its write was committed")

@@ -37,7 +37,7 @@ prepare() {
 }
 serve() {
     exec postgres -D data -p "$port" -c listen_addresses=127.0.0.1 -c unix_socket_directories= \
-        -c max_connections=300 -c fsync="${IDEMPOTENT_TEST_FSYNC:-off}" -c autovacuum=off -c deadlock_timeout=100ms -c log_line_prefix='%m [%p] %d ' \
+        -c max_connections=300 -c fsync=off -c autovacuum=off -c deadlock_timeout=100ms -c log_line_prefix='%m [%p] %d ' \
         $options
 }
 ready() { pg_isready --host=127.0.0.1 --port="$port"; }
@@ -61,7 +61,7 @@ END
 }
 serve() {
     exec mariadbd --no-defaults --datadir="$PWD/data" --init-file="$PWD/account.sql" --socket="$PWD/socket" \
-        --port="$port" --bind-address=127.0.0.1 --skip-name-resolve --max-connections=300 --loose-debug-no-sync${IDEMPOTENT_TEST_FSYNC:+=0 --innodb-buffer-pool-size=4G} \
+        --port="$port" --bind-address=127.0.0.1 --skip-name-resolve --max-connections=300 --loose-debug-no-sync \
         $options
 }
 ready() { mariadb-admin --no-defaults --protocol=tcp --host=127.0.0.1 --port="$port" ping; }

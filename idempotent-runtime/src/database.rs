@@ -20,6 +20,7 @@ use crate::store::snapshot::Snapshot;
     label = "not supported",
     note = "enable the `postgres`, `mysql` or `sqlite` feature of `idempotent-runtime`"
 )]
+#[expect(private_bounds, reason = "private items cannot clash with those of a user's other bounds")]
 pub trait Database: sqlx::Database + Dialect {}
 
 /// The type of a handler's transaction parameter: an sqlx [`Transaction`], or a connection with an open transaction.
@@ -50,7 +51,7 @@ type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 ///
 /// Each method boxes the pipeline function of the same name. The implementations are not generic, so the steps are
 /// compiled once, in this crate, and not again in every crate that has handlers.
-pub trait Dialect: Store + Schema + Snapshot {
+pub(crate) trait Dialect: Store + Schema + Snapshot {
     fn begin_and_claim<'a, 'c: 'a>(
         session: &'c mut Session<'_, Self>,
         delivery: &'a mut Delivery<'_>,

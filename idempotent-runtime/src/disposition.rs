@@ -30,7 +30,7 @@ impl Disposition {
     /// | the value | PostgreSQL | MySQL, MariaDB | SQLite |
     /// |---|---|---|---|
     /// | is too long | 22001; 54000 with an index name | 1406 | `TOOBIG` |
-    /// | is malformed for its type | 22007, 22008, 22009, 22021, 22P02, 22P05 | 1265, 1366, 3140 | `MISMATCH`, `CONSTRAINT_DATATYPE` |
+    /// | is malformed for its type | 22007, 22008, 22009, 22021, 22P02, 22P05 | 1366, 3140 | `MISMATCH`, `CONSTRAINT_DATATYPE` |
     /// | fails a `CHECK` | 23514 with a constraint name | 3819, 4025 | `CONSTRAINT_CHECK` |
     ///
     /// Everything else is [`Retry`](Self::Retry), so that an outage or a bad deploy does not drain a queue into its dead
@@ -42,6 +42,7 @@ impl Disposition {
     /// | foreign key violation, `RowNotFound` | an earlier message has not arrived yet |
     /// | `NOT NULL` violation | a migration added a column that the handler does not set yet |
     /// | numeric overflow | a generated id or a counter outgrew its column |
+    /// | unknown enum label | the migration that adds it has not run yet |
     /// | `ColumnDecode` | the handler's query selects the wrong type |
     ///
     /// Give every consumer an attempt limit, and use [`dead_letter`] where you know that such an error is permanent.
@@ -129,6 +130,13 @@ fn is_rejected_value(error: &dyn DatabaseError) -> bool {
     if let Some(error) = error.try_downcast_ref() {
         return is_rejected_by_sqlite(error);
     }
+    // An unknown enum label shares its code with malformed text, but may only be waiting for its migration.
+    #[cfg(feature = "postgres")]
+    if let Some(error) = error.try_downcast_ref::<sqlx::postgres::PgDatabaseError>()
+        && matches!(error.routine(), Some("enum_in" | "enum_recv"))
+    {
+        return false;
+    }
     is_rejected_by_postgres(error)
 }
 
@@ -156,9 +164,8 @@ fn is_rejected_by_postgres(error: &dyn DatabaseError) -> bool {
 #[cfg(feature = "mysql")]
 fn is_rejected_by_mysql(error: &sqlx::mysql::MySqlDatabaseError) -> bool {
     // ER_TRUNCATED_WRONG_VALUE (1292) is left out: MySQL also raises it for unrelated rows when a statement compares
-    // a text column with a number.
-    const INVALID_VALUE: [u16; 5] = [
-        1265, // WARN_DATA_TRUNCATED
+    // a text column with a number. So is WARN_DATA_TRUNCATED (1265), which also reports an unknown enum label.
+    const INVALID_VALUE: [u16; 4] = [
         1366, // ER_TRUNCATED_WRONG_VALUE_FOR_FIELD
         1406, // ER_DATA_TOO_LONG
         3140, // ER_INVALID_JSON_TEXT

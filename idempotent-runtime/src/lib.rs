@@ -51,7 +51,7 @@
 //! 2. **Claim** the message by inserting its consumer (the handler's name), sender and key. These are the table's
 //!    primary key, so a concurrent delivery waits. If a committed claim exists, the outcome is [`Outcome::Duplicate`].
 //! 3. **Run** the handler. If it returns `Err` or panics, the transaction rolls back, and a redelivery runs it again.
-//! 4. **Commit**, and only then return [`Outcome::Processed`].
+//! 4. **Commit**, and only then return [`Outcome::Processed`]. With [`join`], this step is left to the caller.
 //!
 //! A successful `COMMIT` is not enough for `Processed`. If the handler ignored an error that rolled the transaction
 //! back, the database may still accept `COMMIT` and store nothing. So each transaction holds a *sentinel*, a cursor or

@@ -242,3 +242,19 @@ async fn sequences_with_failures_match_a_model() {
     }
     assert_eq!((world.effects().await, world.claims().await), (effects, effects));
 }
+
+#[tokio::test]
+async fn a_database_failure_does_not_hide_an_early_commit() {
+    let world = World::new().await;
+    // The first failure halves the batch, so that the last message gets a transaction of its own.
+    let results = deliver_batch(&world.pool, (0..4).map(|id| Claim::new("tests", id)), async |tx, index| {
+        if index == 0 {
+            return Err(sqlx::Error::RowNotFound);
+        }
+        drop(world.pool.close());
+        tx.execute("COMMIT").await.map(drop)
+    });
+    let results = results.await.unwrap();
+    assert_eq!(labels(&results), ["failed", "TransactionLost", "TransactionLost", "failed"]);
+    assert_eq!(Disposition::of(results[3].as_ref().unwrap_err()), Disposition::Retry);
+}

@@ -135,3 +135,12 @@ async fn serializable_prevents_write_skew() {
     let results = tokio::join!(run("a"), run("b"));
     assert_eq!((world.effects().await, world.claims().await), (1, 1), "{results:?}");
 }
+
+#[tokio::test]
+async fn a_claim_that_the_table_rejects_fails_only_its_message() {
+    let world = World::new().await;
+    world.run("ALTER TABLE processed_messages ADD CONSTRAINT known CHECK (sender <> 'unknown')").await;
+    let claims = ["a", "unknown", "b"].map(|sender| Ok(claim("m").sender(sender)));
+    let results = deliver_batch(&world.pool, claims, async |tx, _| record(tx, "m").await).await.unwrap();
+    assert_eq!(labels(&results), ["processed", "failed", "processed"]);
+}

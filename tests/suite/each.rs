@@ -135,3 +135,14 @@ async fn a_batch_may_have_a_single_key() {
     });
     assert_eq!(result.await.unwrap().output, Some((vec![2], before)));
 }
+
+#[idempotent(each = "tenant in tenants", sender = "{tenant}", sequence(entity = "{plan}", number = "version"))]
+async fn roll_out(tx: &mut Transaction<'_, Db>, plan: &str, version: i64, tenants: Vec<u8>) -> sqlx::Result<usize> {
+    record(tx, plan).await.map(|()| tenants.len())
+}
+
+#[tokio::test]
+async fn the_sender_alone_can_separate_the_sequences_of_items() {
+    let world = World::new().await;
+    assert_eq!(roll_out(&world.pool, "free", 1, vec![1, 2]).await.unwrap().output, Some(2));
+}

@@ -50,6 +50,7 @@ pub(crate) const SESSION: &str = "SELECT CAST(connection_id() AS SIGNED)";
 pub(crate) const SESSIONS: &str = "SELECT count(*) FROM information_schema.processlist WHERE db = database()";
 /// Failing statements and their dispositions. They run after `ERROR_TABLES` and the setup in `disposition.rs`.
 pub(crate) const ERRORS: &[(&str, Disposition)] = &[
+    ("CREATE TABLE IF NOT EXISTS plans (plan enum('free')); INSERT INTO plans VALUES ('added later')", Retry),
     ("INSERT INTO effects VALUES (repeat('a', 101))", DeadLetter),
     ("INSERT INTO parents VALUES ('2x')", DeadLetter),
     ("UPDATE exhausted SET body = '{'", DeadLetter),

@@ -134,3 +134,16 @@ async fn a_timestamp_in_the_wrong_unit_does_not_move_the_position() {
         assert!(deliver(UnixSeconds(now + 1)).await.unwrap().is_processed());
     }
 }
+
+#[idempotent(sequence(entity = "{sensor}", number = "time"), occurred_at = "time")]
+async fn take_reading(tx: &mut Transaction<'_, Db>, sensor: &str, time: UnixSeconds) -> sqlx::Result<()> {
+    record(tx, sensor).await
+}
+
+#[tokio::test]
+async fn a_handler_without_a_key_can_guard_its_sequence() {
+    let world = World::new().await;
+    let error = take_reading(&world.pool, "a", UnixSeconds(1_700_000_000_000)).await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::FutureTimestamp { .. })), "{error}");
+    assert!(take_reading(&world.pool, "a", UnixSeconds(1_700_000_000)).await.unwrap().is_processed());
+}

@@ -40,6 +40,7 @@ pub(crate) const SESSIONS: &str = "SELECT count(*) FROM pg_stat_activity WHERE d
 pub(crate) const ERRORS: &[(&str, Disposition)] = &[
     ("INSERT INTO effects VALUES (repeat('a', 101))", DeadLetter),
     ("INSERT INTO indexed SELECT string_agg(md5(n::text), '') FROM generate_series(1, 150) AS n", DeadLetter),
+    ("CREATE TYPE plan AS ENUM ('free'); SELECT 'added later'::plan", Retry),
     ("SELECT 'soon'::date", DeadLetter),
     ("SELECT '2026-02-30'::date", DeadLetter),
     (r"SELECT convert_from('\x00', 'UTF8')", DeadLetter),

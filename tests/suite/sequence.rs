@@ -223,3 +223,15 @@ async fn ties_run_for_new_keys_only() {
     let error = deliver(&world.pool, &keyless, async |tx| record(tx, "m").await).await.unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
 }
+
+#[tokio::test]
+async fn one_overtaken_entity_does_not_make_a_rolled_back_batch_a_dead_letter() {
+    let world = World::new().await;
+    let offset = |entity, number: i64| Claim::in_sequence("tests", entity, number).unwrap();
+    let result = deliver_each(&world.pool, vec![(offset("a", 1), ()), (offset("b", 1), ())], async |tx, _| {
+        tx.execute("ROLLBACK").await?;
+        deliver(&world.pool, &offset("b", 2), async |tx| record(tx, "b").await).await
+    });
+    let error = result.await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: false, .. })), "{error}");
+}

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use idempotent_runtime::{Error, Outcome, deliver, idempotent};
+use futures_util::future::join_all;
+use idempotent_runtime::{Disposition, Error, Outcome, deliver, idempotent};
 use sqlx::{Pool, Transaction};
 use tokio::time::sleep;
 
@@ -55,4 +56,19 @@ async fn a_long_wait_outlasts_the_default() {
         holder.commit().await.unwrap();
     });
     assert_eq!(outcome.unwrap(), Outcome::Duplicate);
+}
+
+/// If their waits added up, the last deliveries would still be waiting when the holder commits.
+#[tokio::test]
+async fn duplicates_of_a_held_message_give_up_together() {
+    let world = World::new().await;
+    let holder = hold(&world, &["m"]).await;
+    let commit_later = tokio::spawn(async {
+        sleep(Duration::from_secs(13)).await;
+        holder.commit().await.unwrap();
+    });
+    for result in join_all((0..3).map(|_| world.deliver("m"))).await {
+        assert_eq!(Disposition::of(&result.unwrap_err()), Disposition::Retry);
+    }
+    commit_later.abort();
 }

@@ -104,11 +104,13 @@ fn describe_claim(options: &Options) -> Vec<String> {
         ));
     }
     if let Some(occurred_at) = &options.occurred_at {
-        items.push(format!(
-            "- **Occurred at** {}: an unknown message that is older than the retention fails with `Error::Expired`, \
-             because it may have been processed and purged.",
-            code(&occurred_at.source)
-        ));
+        let effect = if options.key.is_some() {
+            "an unknown message that is older than the retention fails with `Error::Expired`, because it may have been \
+             processed and purged"
+        } else {
+            "a message that is more than a day ahead fails with `Error::FutureTimestamp`"
+        };
+        items.push(format!("- **Occurred at** {}: {effect}.", code(&occurred_at.source)));
     }
     if let Some(sequence) = &options.sequence {
         let comparison = match sequence.ties {

@@ -80,7 +80,7 @@ fn pool_type(transaction: &Type, runtime: &Runtime) -> TokenStream {
 fn wrap_result(result: &Type, options: &Options) -> Type {
     let span = Span::mixed_site().located_at(result.span());
     let runtime = options.runtime.located_at(span);
-    let wrapper = Ident::new(if options.returns_batch { "Batch" } else { "Outcome" }, span);
+    let wrapper = Ident::new(if options.has_each { "Batch" } else { "Outcome" }, span);
     let mut output = result.clone();
     if let Some(value) = ok_type(&mut output) {
         *value = Type::Verbatim(quote_spanned!(span=> #runtime::#wrapper<#value>));

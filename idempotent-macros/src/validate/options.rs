@@ -32,7 +32,7 @@ pub(crate) struct Options {
     pub(crate) batch: Option<Batch>,
     pub(crate) each: Option<Each>,
     /// Whether `each` was given, valid or not. Callers then expect a `Batch` instead of an `Outcome`.
-    pub(crate) returns_batch: bool,
+    pub(crate) has_each: bool,
     /// The text of the catalog's last column.
     pub(crate) catalog_text: String,
 }
@@ -82,7 +82,7 @@ impl Options {
             join: arguments.has("join"),
             batch: Batch::validate(arguments, handler, errors),
             each,
-            returns_batch: arguments.has("each"),
+            has_each: arguments.has("each"),
             catalog_text: catalog_text(arguments),
         };
         rules::check(arguments, handler, errors);
@@ -104,6 +104,7 @@ impl Options {
         if let Some(Sequence { entity, number, ties: Ties::Skip }) = &self.sequence
             && !entity.uses(item)
             && number.root != *item
+            && !self.sender.as_ref().is_some_and(|sender| sender.uses(item))
         {
             let message = format!(
                 "`sequence` must use `{item}` in `entity` or `number`, or every item after the first would be stale"

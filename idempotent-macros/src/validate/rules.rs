@@ -8,7 +8,7 @@ use crate::parse::Arguments;
 use crate::syntax::ok_type;
 
 /// Options that apply to the row of a key. A `sequence` alone stores no such row.
-const REQUIRE_KEY: &[&str] = &["retention", "occurred_at", "replay", "fingerprint"];
+const REQUIRE_KEY: &[&str] = &["retention", "replay", "fingerprint"];
 
 struct Conflict {
     option: &'static str,

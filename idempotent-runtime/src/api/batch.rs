@@ -99,10 +99,10 @@ where
             Ok(None) => results.group_succeeded(&group, &delivery, Vec::new()),
             Ok(Some(values)) => {
                 // After the commit, because a duplicate may repeat a message of the same group.
-                if let Err(error) = DB::load_originals(pool, &mut delivery).await {
-                    return Err(results.abort(Failed::Library(error)));
+                match DB::load_originals(pool, &mut delivery).await {
+                    Ok(()) => results.group_succeeded(&group, &delivery, values),
+                    Err(error) => results.abort(Failed::Library(error))?,
                 }
-                results.group_succeeded(&group, &delivery, values);
             }
             Err(failed) => results.group_failed::<DB>(&group, &delivery, failed, &started)?,
         }

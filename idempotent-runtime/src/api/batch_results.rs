@@ -1,5 +1,7 @@
 //! Collects the result of each message of a batch.
 
+use std::io;
+
 use tracing::Span;
 
 use super::process::Failed;
@@ -28,6 +30,8 @@ pub(super) struct Results<T, E> {
     pub(super) message_spans: Vec<Span>,
     slots: Vec<Option<Result<Outcome<T>, E>>>,
     decode: Option<Decode<T>>,
+    /// Whether a handler ended a transaction. A redelivery would not report that again, so the results must be returned.
+    must_return_results: bool,
 }
 
 impl<T, E: From<sqlx::Error>> Results<T, E> {
@@ -57,7 +61,8 @@ impl<T, E: From<sqlx::Error>> Results<T, E> {
         let message_span = |claim: &Option<Claim>| claim.as_ref().map_or_else(Span::none, telemetry::message_span);
         let message_spans = span.in_scope(|| scheduled.iter().map(message_span).collect());
         let slots = scheduled.iter().map(|_| None).collect();
-        let mut results = Self { schedule: Schedule::new(scheduled), span, message_spans, slots, decode };
+        let mut results =
+            Self { schedule: Schedule::new(scheduled), span, message_spans, slots, decode, must_return_results: false };
         results.fail_all(invalid);
         results
     }
@@ -97,6 +102,7 @@ impl<T, E: From<sqlx::Error>> Results<T, E> {
             Failed::Handler(Stop::Failed { error, .. }) => error,
             Failed::Handler(Stop::Ended { .. }) => Failed::Library(lost(false)),
         };
+        self.must_return_results |= matches!(blame, Blame::CommittedEarly | Blame::Interrupted);
         match blame {
             Blame::Message(index) => self.fail(index, error),
             Blame::Undecided => {}
@@ -108,18 +114,27 @@ impl<T, E: From<sqlx::Error>> Results<T, E> {
                     started.iter().map(|index| (*index, Error::BatchInterrupted { consumer }.into())).collect(),
                 );
             }
-            Blame::Database => return Err(self.abort(error)),
+            Blame::Database => return self.abort(error),
         }
         Ok(())
     }
 
-    /// Reports an error that ends the batch, and counts the messages without a result as failed.
-    pub(super) fn abort(&mut self, error: Failed<E>) -> E {
+    /// Ends the batch after a database failure: with the outer `Err`, or else by failing each remaining message.
+    pub(super) fn abort(&mut self, error: Failed<E>) -> Result<(), E> {
+        if self.must_return_results
+            && let Failed::Library(error) = &error
+        {
+            let remaining = (0..self.slots.len()).filter(|index| self.slots[*index].is_none());
+            // `sqlx::Error` cannot be cloned.
+            self.fail_all(remaining.map(|index| (index, io::Error::other(error.to_string()).into())).collect());
+            return Ok(());
+        }
+
         let unfinished: Vec<_> = (0..self.slots.len()).filter_map(|index| self.schedule.finish(index)).collect();
         for span in &self.message_spans {
             span.record("outcome", "failed");
         }
-        report_failure(&self.span, &unfinished, error)
+        Err(report_failure(&self.span, &unfinished, error))
     }
 
     /// Returns the results, once the schedule is empty.

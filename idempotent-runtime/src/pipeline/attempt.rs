@@ -18,7 +18,7 @@ use crate::store::rows::PrimaryKey;
 use crate::store::timeout::{DEFAULT_WAIT, RETRY_TIMEOUT, with_timeout};
 
 /// Why an attempt left nothing for the handler to do.
-pub enum Miss {
+pub(crate) enum Miss {
     /// Every message is a duplicate or stale.
     NothingNew,
     Failed(sqlx::Error),
@@ -31,7 +31,7 @@ impl From<sqlx::Error> for Miss {
 }
 
 /// What follows a [`Miss`].
-pub enum Next {
+pub(crate) enum Next {
     Skip,
     Retry,
 }
@@ -44,7 +44,7 @@ pub(crate) struct Attempts<'p, DB: Store> {
     is_first: bool,
     /// When the first attempt got its connection.
     start: Instant,
-    /// Where `wait` counts from. Time spent in the queue counts, and time spent getting the first connection does not.
+    /// Where `wait` counts from: the later of the start of the delivery and the time that its queue became blocked.
     waiting_since: Instant,
     /// After a failover, every connection that was in the pool may be read-only.
     read_only_retries: u32,
@@ -63,12 +63,13 @@ impl<'p, DB: Store> Attempts<'p, DB> {
             return ConnectionGuard::acquire(self.pool).await;
         }
         self.is_first = false;
-        self.turn = Turn::take(self.pool, delivery.claims, self.wait).await;
+        let Some(mut turn) = Turn::take(self.pool, delivery.claims, self.wait).await else {
+            return Err(Error::InProgress { consumer: delivery.consumer() }.into());
+        };
         let guard = ConnectionGuard::acquire(self.pool).await?;
         self.start = Instant::now();
-        if let Some(turn) = &mut self.turn {
-            self.waiting_since = self.waiting_since.max(turn.blocked_since());
-        }
+        self.waiting_since = self.waiting_since.max(turn.blocked_since());
+        self.turn = Some(turn);
         Ok(guard)
     }
 
@@ -78,11 +79,7 @@ impl<'p, DB: Store> Attempts<'p, DB> {
         guard: &'c mut ConnectionGuard<DB>,
         delivery: &mut Delivery<'_>,
     ) -> Result<Claimed<'c, DB>, Miss> {
-        let lock_wait = self.remaining_wait().min(affordable_lock_wait(self.pool));
-        let isolation = delivery.claims.iter().filter_map(|claim| claim.isolation).max();
-        let busy_timeout = if delivery.wait().is_some() { guard.save_busy_timeout().await? } else { None };
-        let options = BeginOptions { isolation, lock_wait, busy_timeout };
-
+        let options = self.begin_options(guard, delivery).await?;
         let (connection, is_clean) = guard.split();
         let (mut transaction, inserted) = if delivery.claims.len() == 1
             && let Some(row) = delivery.claim_row(0)
@@ -90,13 +87,30 @@ impl<'p, DB: Store> Attempts<'p, DB> {
             with_timeout(DB::begin_and_insert(connection, options, row)).await?
         } else {
             let mut transaction = with_timeout(DB::begin(connection, options)).await?;
-            let inserted = claims::insert::<DB>(&mut transaction, delivery, lock_wait).await?;
+            let inserted = claims::insert::<DB>(&mut transaction, delivery, options.lock_wait).await?;
             (transaction, inserted)
         };
-        claims::decide_outcomes::<DB>(&mut transaction, delivery, inserted, lock_wait).await?;
+        claims::decide_outcomes::<DB>(&mut transaction, delivery, inserted, options.lock_wait).await?;
         self.end_turn();
 
         if delivery.has_new_messages() { Ok(Claimed { transaction, is_clean }) } else { Err(Miss::NothingNew) }
+    }
+
+    async fn begin_options(
+        &self,
+        guard: &mut ConnectionGuard<DB>,
+        delivery: &Delivery<'_>,
+    ) -> sqlx::Result<BeginOptions> {
+        let has_own_wait = delivery.wait().is_some();
+        let was_blocked_in_queue = self.waiting_since < self.start;
+        let busy_timeout = if has_own_wait || was_blocked_in_queue { guard.save_busy_timeout().await? } else { None };
+        let lock_wait = match busy_timeout {
+            // SQLite's own timeout applies, less the time in the queue.
+            Some(timeout) if !has_own_wait => timeout.saturating_sub(self.waiting_since.elapsed()),
+            _ => self.remaining_wait().min(affordable_lock_wait(self.pool)),
+        };
+        let isolation = delivery.claims.iter().filter_map(|claim| claim.isolation).max();
+        Ok(BeginOptions { isolation, lock_wait, busy_timeout })
     }
 
     /// Releases the connection after a miss, and decides whether to skip the messages, try again or fail.

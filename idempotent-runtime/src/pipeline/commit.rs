@@ -1,15 +1,17 @@
 //! Ends the transaction of a delivery, and finds out what happened if it has already ended.
 
+use std::collections::HashMap;
+
 use sqlx::{AssertSqlSafe, Connection as _, SqlSafeStr as _, Transaction};
 
 use super::delivery::{Delivery, Sentinel, Verdict};
 use crate::error::Error;
-use crate::store::interface::{Failure, Store};
+use crate::store::interface::{Failure, Store, Values};
 use crate::store::rows::NewValue;
 use crate::store::timeout::with_timeout;
 
 /// An open transaction that has claimed at least one message.
-pub struct Claimed<'c, DB: Store> {
+pub(crate) struct Claimed<'c, DB: Store> {
     pub(crate) transaction: Transaction<'c, DB>,
     /// The flag of the connection's guard.
     pub(super) is_clean: &'c mut bool,
@@ -33,8 +35,10 @@ impl<DB: Store> Claimed<'_, DB> {
     async fn commit(&mut self, delivery: &mut Delivery<'_>) -> sqlx::Result<()> {
         let consumer = delivery.consumer();
         let sql = match store_values::<DB>(&mut self.transaction, delivery).await {
-            Ok(None) => DB::COMMIT.into_sql_str(),
-            Ok(Some(rest)) => AssertSqlSafe(format!("{}; {rest}; {}", DB::CHECK_SENTINEL, DB::COMMIT)).into_sql_str(),
+            Ok(Values::Stored) => DB::COMMIT.into_sql_str(),
+            Ok(Values::Pending { sql }) => {
+                AssertSqlSafe(format!("{}; {sql}; {}", DB::CHECK_SENTINEL, DB::COMMIT)).into_sql_str()
+            }
             // The connection is dead, so a rollback would only time out as well.
             Err(error @ sqlx::Error::Io(_)) => return Err(error),
             Err(error) => {
@@ -107,6 +111,8 @@ pub(super) fn map_aborted<DB: Store>(error: sqlx::Error, consumer: &'static str)
 }
 
 /// Returns whether the transaction has ended, as far as that can be told without a network round trip.
+///
+/// On a server, this sees only a rollback by sqlx, and misses `COMMIT` or `ROLLBACK` in the handler's SQL.
 pub(crate) async fn has_ended<DB: Store>(connection: &mut DB::Connection) -> bool {
     if DB::IS_EMBEDDED {
         with_timeout(DB::execute(connection, DB::CHECK_SENTINEL.into_sql_str())).await.is_err()
@@ -115,11 +121,11 @@ pub(crate) async fn has_ended<DB: Store>(connection: &mut DB::Connection) -> boo
     }
 }
 
-/// Stores the values for replay. See [`Store::store_values`] for the result.
+/// Stores the values for replay.
 pub(super) async fn store_values<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &Delivery<'_>,
-) -> sqlx::Result<Option<String>> {
+) -> sqlx::Result<Values> {
     let mut values = Vec::new();
     for (index, json) in &delivery.work.values {
         if let Some(row) = delivery.claim_row(*index) {
@@ -127,7 +133,7 @@ pub(super) async fn store_values<DB: Store>(
         }
     }
     if values.is_empty() {
-        return Ok(None);
+        return Ok(Values::Stored);
     }
     with_timeout(DB::store_values(connection, &values, delivery.scope.as_ref())).await
 }
@@ -147,11 +153,15 @@ pub(super) async fn claim_was_committed<DB: Store>(
         return Ok(stored.is_some_and(|stored| stored.token == claim.token));
     }
 
-    let Some(position) = delivery.new_messages().last().and_then(|index| delivery.position_row(index)) else {
-        return Ok(false);
-    };
-    let Some(stored) = DB::fetch_position(connection, position.primary_key).await? else { return Ok(false) };
-    // A later message overwrites the token. In that case, assume that a handler that failed committed nothing.
-    let is_overtaken = stored.number_comparable_to(&position) > position.number;
-    Ok(stored.token == position.token || (is_overtaken && verdict == Verdict::Commit))
+    let positions = delivery.new_messages().filter_map(|index| delivery.position_row(index));
+    let last_of_each_entity: HashMap<_, _> = positions.map(|position| (position.primary_key, position)).collect();
+    for (key, position) in last_of_each_entity {
+        let Some(stored) = DB::fetch_position(connection, key).await? else { return Ok(false) };
+        let is_overtaken = stored.number_comparable_to(&position) > position.number;
+        if !is_overtaken {
+            return Ok(stored.token == position.token);
+        }
+    }
+    // Later messages have overwritten every token. Assume that a handler that failed committed nothing.
+    Ok(verdict == Verdict::Commit)
 }

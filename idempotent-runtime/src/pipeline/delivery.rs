@@ -15,7 +15,7 @@ use crate::store::token::random_token;
 use crate::{catalog, telemetry};
 
 /// One or more messages that are claimed and handled in one transaction.
-pub struct Delivery<'a> {
+pub(crate) struct Delivery<'a> {
     /// Never empty.
     pub(crate) claims: &'a [Claim],
     pub(super) mode: Mode,
@@ -71,7 +71,7 @@ pub(crate) enum Sentinel {
 
 /// Whether to keep the handler's work.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub(crate) enum Verdict {
     Commit,
     RollBack,
 }

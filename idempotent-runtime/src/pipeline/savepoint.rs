@@ -14,7 +14,7 @@ use super::errors::map_claim_error;
 use super::waiting::back_off;
 use super::{claims, duplicates};
 use crate::error::Error;
-use crate::store::interface::{Failure, Store};
+use crate::store::interface::{Failure, Store, Values};
 use crate::store::timeout::{DEFAULT_WAIT, MAX_LOCK_WAIT, with_timeout};
 
 /// Claims the messages under a savepoint, and returns whether any is new. Only then does the savepoint stay open.
@@ -95,8 +95,8 @@ pub(crate) async fn finish_savepoint<DB: Store>(
 async fn release<DB: Store>(connection: &mut DB::Connection, delivery: &Delivery<'_>) -> sqlx::Result<()> {
     let release = format!("RELEASE SAVEPOINT {}", name(delivery));
     match store_values::<DB>(connection, delivery).await? {
-        Some(rest) => execute::<DB>(connection, &format!("{rest}; {release}")).await,
-        None => execute::<DB>(connection, &release).await,
+        Values::Pending { sql } => execute::<DB>(connection, &format!("{sql}; {release}")).await,
+        Values::Stored => execute::<DB>(connection, &release).await,
     }
 }
 

@@ -6,6 +6,8 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
+use sqlx::error::ErrorKind;
+
 use super::delivery::{Delivery, Sentinel};
 use crate::claim::Claim;
 use crate::error::Error;
@@ -137,7 +139,7 @@ impl Schedule {
                 Some(Error::TransactionLost { claim_kept: true, .. }) => return Blame::CommittedEarly,
                 Some(Error::CommitUnknown { .. }) => return Blame::Database,
                 Some(Error::InProgress { .. }) => self.has_waited = true,
-                _ if runs == 0 => return Blame::Database,
+                _ if runs == 0 && !is_constraint_violation(error) => return Blame::Database,
                 _ => {}
             }
         }
@@ -172,4 +174,9 @@ impl Schedule {
         let successor = self.messages[index].successor?;
         Some((successor, self.messages[successor].claim.as_ref()?.consumer))
     }
+}
+
+/// Returns whether a table rejected a particular row, as a foreign key or a missing partition for one sender does.
+fn is_constraint_violation(error: &sqlx::Error) -> bool {
+    error.as_database_error().is_some_and(|error| error.kind() != ErrorKind::Other)
 }

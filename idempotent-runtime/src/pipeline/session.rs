@@ -9,7 +9,7 @@ use crate::store::guard::ConnectionGuard;
 use crate::store::interface::Store;
 
 /// One delivery's use of the pool. Dropping it rolls back an unfinished transaction, or closes the connection.
-pub struct Session<'p, DB: Store> {
+pub(crate) struct Session<'p, DB: Store> {
     /// The connection of the current attempt.
     guard: Option<ConnectionGuard<DB>>,
     attempts: Attempts<'p, DB>,

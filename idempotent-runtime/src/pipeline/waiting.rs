@@ -27,7 +27,7 @@ static QUEUES: LazyLock<Mutex<HashMap<u64, Weak<AsyncMutex<Queue>>>>> = LazyLock
 /// The deliveries on one pool that want the same claim. The async mutex around it keeps them in order.
 struct Queue {
     id: u64,
-    /// When the first attempt began that has not yet been followed by a successful one.
+    /// When the queue began waiting for the claim's current holder.
     blocked_since: Option<Instant>,
 }
 
@@ -59,8 +59,9 @@ pub(super) struct Turn(OwnedMutexGuard<Queue>);
 impl Turn {
     /// Waits until the earlier deliveries in the queue have got an answer or given up.
     ///
-    /// They have the same `wait`, so they give up before this one would. If they are stuck on the pool or on a dead
-    /// connection instead, this returns `None`, and the delivery goes ahead out of turn.
+    /// They have the same `wait`, so behind one slow holder they give up before this one would. The `wait` starts again
+    /// with each new holder, so the total is limited to `wait` plus the pool's `acquire_timeout`. After that, this
+    /// returns `None`.
     pub(super) async fn take<DB: Store>(pool: &Pool<DB>, claims: &[Claim], wait: Duration) -> Option<Self> {
         static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 

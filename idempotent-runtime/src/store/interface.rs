@@ -8,13 +8,13 @@ use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, Stor
 use crate::options::Isolation;
 
 /// A `Send` future that resolves to a database's reply.
-pub trait Reply<T>: Future<Output = sqlx::Result<T>> + Send {}
+pub(crate) trait Reply<T>: Future<Output = sqlx::Result<T>> + Send {}
 
 impl<T, F: Future<Output = sqlx::Result<T>> + Send> Reply<T> for F {}
 
 /// The meaning of an error from one of the library's own statements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Failure {
+pub(crate) enum Failure {
     /// A deadlock or serialization failure rolled the transaction back. An immediate retry may succeed.
     Conflict,
     /// The statement timed out waiting for another transaction.
@@ -39,26 +39,35 @@ pub enum Failure {
 
 /// How to begin the transaction of a delivery.
 #[derive(Clone, Copy)]
-pub struct BeginOptions {
-    pub isolation: Option<Isolation>,
+pub(crate) struct BeginOptions {
+    pub(crate) isolation: Option<Isolation>,
     /// How long a statement may wait for another transaction.
-    pub lock_wait: Duration,
+    pub(crate) lock_wait: Duration,
     /// The connection's own [`Store::busy_timeout`], if `lock_wait` overrides it.
-    pub busy_timeout: Option<Duration>,
+    pub(crate) busy_timeout: Option<Duration>,
 }
 
 /// The result of inserting claims.
 #[derive(Default)]
-pub struct Inserted {
+pub(crate) struct Inserted {
     /// The tokens of the claims that did not exist yet.
-    pub tokens: Vec<i64>,
-    pub scope: Option<Scope>,
+    pub(crate) tokens: Vec<i64>,
+    pub(crate) scope: Option<Scope>,
 }
 
 /// The PostgreSQL settings under which claims were inserted. A handler may change them with `SET LOCAL`.
-pub struct Scope {
-    pub role: String,
-    pub search_path: String,
+pub(crate) struct Scope {
+    pub(crate) role: String,
+    pub(crate) search_path: String,
+}
+
+/// The result of storing values for replay.
+pub(crate) enum Values {
+    Stored,
+    /// The caller must send this SQL with the request that ends the delivery.
+    Pending {
+        sql: String,
+    },
 }
 
 /// The SQL and the error codes of one database.
@@ -68,7 +77,7 @@ pub struct Scope {
 /// A delivery's transaction starts by creating a *sentinel*: a cursor (PostgreSQL) or a savepoint named
 /// `idempotent_claim`, which disappears when the transaction ends. The last request uses the sentinel and then commits.
 /// If the transaction was lost in between, that request fails and commits nothing.
-pub trait Store: sqlx::Database {
+pub(crate) trait Store: sqlx::Database {
     /// The most rows that one call may be given.
     const MAX_ROWS: usize = 1000;
     /// How long a statement waits for a lock while the pool is short of connections.
@@ -162,12 +171,12 @@ pub trait Store: sqlx::Database {
 
     fn delete_claims(connection: &mut Self::Connection, claims: &[PrimaryKey<'_>]) -> impl Reply<()>;
 
-    /// Stores values for replay. If it returns SQL, the caller must run that to finish the job.
+    /// Stores values for replay.
     fn store_values(
         connection: &mut Self::Connection,
         values: &[NewValue<'_>],
         scope: Option<&Scope>,
-    ) -> impl Reply<Option<String>>;
+    ) -> impl Reply<Values>;
 
     /// Locks a position, and writes it if it [follows](NewPosition::follows) the stored one. Returns whether it did.
     fn advance_position(

@@ -6,7 +6,7 @@ use crate::options::Ties;
 
 /// The primary key of a claim or a position. All three parts are visible ASCII.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct PrimaryKey<'a> {
+pub(crate) struct PrimaryKey<'a> {
     pub(crate) consumer: &'a str,
     pub(crate) sender: &'a str,
     /// The key of a claim, or the entity of a position.
@@ -28,7 +28,7 @@ impl<'a> PrimaryKey<'a> {
 
 /// A claim to insert.
 #[derive(Clone, Copy)]
-pub struct NewClaim<'a> {
+pub(crate) struct NewClaim<'a> {
     pub(crate) primary_key: PrimaryKey<'a>,
     pub(crate) token: i64,
     pub(crate) fingerprint: Option<&'a [u8]>,
@@ -55,7 +55,7 @@ impl<'a> NewClaim<'a> {
 }
 
 /// A claim that was read from the database.
-pub struct StoredClaim {
+pub(crate) struct StoredClaim {
     consumer: String,
     sender: String,
     key: String,
@@ -79,7 +79,7 @@ impl StoredClaim {
 }
 
 /// A value to store with a claim, for replay.
-pub struct NewValue<'a> {
+pub(crate) struct NewValue<'a> {
     pub(crate) primary_key: PrimaryKey<'a>,
     /// The claim's token. If the transaction was lost, this keeps the value out of another delivery's claim.
     pub(crate) token: i64,
@@ -88,7 +88,7 @@ pub struct NewValue<'a> {
 
 /// The position that a message would move its entity to.
 #[derive(Clone, Copy)]
-pub struct NewPosition<'a> {
+pub(crate) struct NewPosition<'a> {
     pub(crate) primary_key: PrimaryKey<'a>,
     pub(crate) number: i64,
     pub(crate) token: i64,
@@ -120,7 +120,7 @@ impl<'a> NewPosition<'a> {
 }
 
 /// A position that was read from the database.
-pub struct StoredPosition {
+pub(crate) struct StoredPosition {
     consumer: String,
     sender: String,
     entity: String,

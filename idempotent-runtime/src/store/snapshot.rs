@@ -6,7 +6,7 @@
 pub(crate) type RawRow = Vec<Option<Vec<u8>>>;
 
 /// The queries that `testing::check` needs.
-pub trait Snapshot: sqlx::Database {
+pub(crate) trait Snapshot: sqlx::Database {
     /// Lists the tables. Each row has a table's name and the SQL that reads its contents.
     const LIST_TABLES: &'static str;
 

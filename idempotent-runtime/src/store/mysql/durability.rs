@@ -30,9 +30,9 @@ const DETECT_TWO_PHASE_COMMIT: &str = concat!(
     ", 0) AND NOT EXISTS (SELECT 1 FROM ",
     mariadb_only!("information_schema.global_variables"),
     mysql_only!("performance_schema.global_variables"),
-    " WHERE variable_name = 'wsrep_on' AND variable_value = 'ON'
-        OR variable_name = 'binlog_storage_engine' AND variable_value <> '' ",
-    mysql_only!("OR variable_name LIKE 'rpl_semi_sync_%_wait_point' AND variable_value = 'AFTER_COMMIT'"),
+    " WHERE (variable_name = 'wsrep_on' AND variable_value = 'ON')
+        OR (variable_name = 'binlog_storage_engine' AND variable_value <> '') ",
+    mysql_only!("OR (variable_name LIKE 'rpl_semi_sync_%_wait_point' AND variable_value = 'AFTER_COMMIT')"),
     ")",
 );
 

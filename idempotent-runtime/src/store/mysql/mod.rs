@@ -15,7 +15,7 @@ use sqlx::{
 };
 
 use self::dialect::{MYSQL_RESTORE_WAIT, mariadb_limit_wait, mariadb_only, mysql_limit_wait};
-use super::interface::{BeginOptions, Failure, Inserted, Scope, Store};
+use super::interface::{BeginOptions, Failure, Inserted, Scope, Store, Values};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition};
 
 /// Uses the sentinel, ends the transaction with `$statement`, and restores the application's `autocommit`.
@@ -112,9 +112,9 @@ impl Store for MySql {
         let mut inserted = Inserted::default();
         for claim in claims {
             let Some(token) = stored_tokens.get(&claim.primary_key) else {
-                let problem =
-                    "`processed_messages` rejected a new claim: check it for an extra unique index or constraint";
-                return Err(sqlx::Error::Protocol(problem.to_owned()));
+                // Without IGNORE, the server reports why it rejected the row.
+                fetch_bounded(connection, &sql::insert_claim(*claim), lock_wait).await?;
+                return Err(sqlx::Error::Protocol("`processed_messages` did not store a new claim".to_owned()));
             };
             if *token == claim.token {
                 inserted.tokens.push(claim.token);
@@ -143,12 +143,12 @@ impl Store for MySql {
         connection: &mut MySqlConnection,
         values: &[NewValue<'_>],
         _scope: Option<&Scope>,
-    ) -> sqlx::Result<Option<String>> {
+    ) -> sqlx::Result<Values> {
         for NewValue { primary_key: key, token, json } in values {
             let query = sqlx::query(sql::STORE_VALUE).bind(json).bind(key.consumer).bind(key.sender).bind(key.name);
             query.bind(token).execute(&mut *connection).await?;
         }
-        Ok(None)
+        Ok(Values::Stored)
     }
 
     async fn advance_position(

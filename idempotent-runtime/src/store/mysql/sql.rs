@@ -102,6 +102,10 @@ pub(super) fn insert_claims(claims: &[NewClaim<'_>]) -> String {
     format!("INSERT IGNORE {}; SELECT ROW_COUNT()", into_claims(claims))
 }
 
+pub(super) fn insert_claim(claim: NewClaim<'_>) -> String {
+    format!("INSERT {}", into_claims(&[claim]))
+}
+
 /// This is a locking read, because a plain one misses claims that were committed after the transaction's snapshot.
 pub(super) fn fetch_latest_claims(claims: &[PrimaryKey<'_>], value_column: &str) -> String {
     format!(

@@ -15,7 +15,7 @@ use sqlx::{
 };
 
 use self::lock_wait::{PgQuery, fetch_bounded};
-use super::interface::{BeginOptions, Failure, Inserted, Scope, Store};
+use super::interface::{BeginOptions, Failure, Inserted, Scope, Store, Values};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition};
 use super::token::FORMAT_1_TOKEN;
 use crate::options::Ties;
@@ -101,8 +101,8 @@ impl Store for Postgres {
         connection: &mut PgConnection,
         values: &[NewValue<'_>],
         scope: Option<&Scope>,
-    ) -> sqlx::Result<Option<String>> {
-        values::stage(connection, values, scope).await.map(Some)
+    ) -> sqlx::Result<Values> {
+        values::stage(connection, values, scope).await.map(|sql| Values::Pending { sql })
     }
 
     async fn advance_position(

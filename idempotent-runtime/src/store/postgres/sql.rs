@@ -43,7 +43,7 @@ pub(super) const ADVANCE_POSITION: Bounded = bounded! {
     on_conflict: "(consumer, sender, entity) DO UPDATE
         SET number = excluded.number, token = excluded.token, updated_at = excluded.updated_at
         WHERE last.number / CASE WHEN last.token = $7 THEN $8 ELSE 1 END < excluded.number
-            OR last.number / CASE WHEN last.token = $7 THEN $8 ELSE 1 END = excluded.number AND $9",
+            OR (last.number / CASE WHEN last.token = $7 THEN $8 ELSE 1 END = excluded.number AND $9)",
     returning: "token",
     result: "count(*) > 0 AS advanced",
 };

@@ -7,7 +7,7 @@ use crate::store::interface::{Reply, Store};
 /// The schema operations of one database.
 ///
 /// None of them applies a timeout, because DDL on a large table can take any time. See the `watchdog` module.
-pub trait Schema: Store {
+pub(crate) trait Schema: Store {
     /// Describes both tables without locking them, as rows of table name, property and value.
     ///
     /// | property | value |

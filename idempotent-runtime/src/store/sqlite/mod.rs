@@ -12,7 +12,7 @@ use sqlx::{
 };
 
 use self::sql::cacheable_chunks;
-use super::interface::{BeginOptions, Failure, Inserted, Scope, Store};
+use super::interface::{BeginOptions, Failure, Inserted, Scope, Store, Values};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition};
 use super::token::FORMAT_1_TOKEN;
 use crate::options::Ties;
@@ -108,12 +108,12 @@ impl Store for Sqlite {
         connection: &mut SqliteConnection,
         values: &[NewValue<'_>],
         _scope: Option<&Scope>,
-    ) -> sqlx::Result<Option<String>> {
+    ) -> sqlx::Result<Values> {
         for NewValue { primary_key: key, token, json } in values {
             let query = sqlx::query(sql::STORE_VALUE).bind(json).bind(key.consumer).bind(key.sender).bind(key.name);
             query.bind(token).execute(&mut *connection).await?;
         }
-        Ok(None)
+        Ok(Values::Stored)
     }
 
     async fn advance_position(

@@ -15,7 +15,7 @@ pub(super) const ADVANCE_POSITION: &str = "
     ON CONFLICT (consumer, sender, entity) DO UPDATE
     SET number = excluded.number, token = excluded.token, updated_at = excluded.updated_at
     WHERE last.number / iif(last.token = $6, $7, 1) < excluded.number
-        OR last.number / iif(last.token = $6, $7, 1) = excluded.number AND $8";
+        OR (last.number / iif(last.token = $6, $7, 1) = excluded.number AND $8)";
 
 pub(super) const FETCH_POSITION: &str = "
     SELECT consumer, sender, entity, number, token FROM processed_messages_positions

@@ -90,6 +90,18 @@ mod batches {
         assert_eq!(db.count("accounts WHERE cents = 5").await, 2);
         assert_eq!(db.count("payments").await, 3);
     }
+
+    #[tokio::test]
+    async fn a_dead_letter_costs_no_later_message_of_its_entity() {
+        let db = Fixture::new().await;
+        let amounts = (1..).zip(["bad", "5", "bad", "5", "5"]);
+        let entries: Vec<_> =
+            amounts.map(|(number, amount)| Entry { account: 1, number, amount: amount.to_owned() }).collect();
+        for chunk in entries.chunks(4) {
+            finish_chunk(&db.app, chunk).await.unwrap();
+        }
+        assert_eq!(db.count("payments").await, 3);
+    }
 }
 
 mod order {

@@ -87,7 +87,7 @@ impl From<sqlx::Error> for Error {
 
 impl fmt::Display for Error {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("database operation failed")
+        self.0.fmt(formatter)
     }
 }
 

@@ -3,6 +3,7 @@
 use std::pin::Pin;
 
 use sqlx::{Pool, Transaction};
+use tracing::{Instrument as _, Span};
 
 use crate::pipeline::attempt::{Miss, Next};
 use crate::pipeline::commit::Claimed;
@@ -46,6 +47,10 @@ impl<DB: Database> Joinable for Transaction<'_, DB> {
 }
 
 type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+fn boxed<'a, T>(span: Span, step: impl Future<Output = T> + Send + 'a) -> Boxed<'a, T> {
+    Box::pin(step.instrument(span))
+}
 
 /// The pipeline's steps for one database.
 ///
@@ -106,7 +111,7 @@ macro_rules! impl_database {
                 session: &'c mut Session<'_, Self>,
                 delivery: &'a mut Delivery<'_>,
             ) -> Boxed<'a, Result<Claimed<'c, Self>, Miss>> {
-                Box::pin(session.begin_and_claim(delivery))
+                boxed(delivery.span.clone(), session.begin_and_claim(delivery))
             }
 
             fn finish<'a, 'c: 'a>(
@@ -114,7 +119,7 @@ macro_rules! impl_database {
                 delivery: &'a mut Delivery<'_>,
                 verdict: Verdict,
             ) -> Boxed<'a, sqlx::Result<()>> {
-                Box::pin(claimed.finish(delivery, verdict))
+                boxed(delivery.span.clone(), claimed.finish(delivery, verdict))
             }
 
             fn resolve<'a>(
@@ -122,14 +127,17 @@ macro_rules! impl_database {
                 delivery: &'a mut Delivery<'_>,
                 miss: Miss,
             ) -> Boxed<'a, sqlx::Result<Next>> {
-                Box::pin(session.resolve(delivery, miss))
+                boxed(delivery.span.clone(), session.resolve(delivery, miss))
             }
 
             fn claim_in_savepoint<'a>(
                 connection: &'a mut Self::Connection,
                 delivery: &'a mut Delivery<'_>,
             ) -> Boxed<'a, sqlx::Result<bool>> {
-                Box::pin(crate::pipeline::savepoint::claim_in_savepoint::<Self>(connection, delivery))
+                boxed(
+                    delivery.span.clone(),
+                    crate::pipeline::savepoint::claim_in_savepoint::<Self>(connection, delivery),
+                )
             }
 
             fn finish_savepoint<'a>(
@@ -137,11 +145,14 @@ macro_rules! impl_database {
                 delivery: &'a Delivery<'_>,
                 verdict: Verdict,
             ) -> Boxed<'a, sqlx::Result<()>> {
-                Box::pin(crate::pipeline::savepoint::finish_savepoint::<Self>(connection, delivery, verdict))
+                boxed(
+                    delivery.span.clone(),
+                    crate::pipeline::savepoint::finish_savepoint::<Self>(connection, delivery, verdict),
+                )
             }
 
             fn load_originals<'a>(pool: &'a Pool<Self>, delivery: &'a mut Delivery<'_>) -> Boxed<'a, sqlx::Result<()>> {
-                Box::pin(crate::pipeline::duplicates::load_originals(pool, delivery))
+                boxed(delivery.span.clone(), crate::pipeline::duplicates::load_originals(pool, delivery))
             }
 
             fn has_ended(connection: &mut Self::Connection) -> Boxed<'_, bool> {

@@ -17,12 +17,15 @@ pub use crate::api::each::{new_messages, process_each};
 #[cfg(feature = "replay")]
 pub use crate::api::join::process_joined_replay;
 pub use crate::api::join::{process_joined_each, process_joined_single};
+pub use crate::api::process::process;
+pub use crate::api::report::report_single;
 pub use crate::catalog::{Handler, IDEMPOTENT_RUNTIME_HANDLERS, Registration};
 use crate::claim::Claim;
 pub use crate::database::Joinable;
 use crate::key::KeyPart;
 pub use crate::key::{FingerprintPart, Part};
 use crate::outcome::{Batch, Outcome};
+pub use crate::pipeline::delivery::Delivery;
 pub use crate::timestamp::Number;
 
 /// Resolves the `Ok` and `Err` types of a `Result` alias.

@@ -16,21 +16,23 @@ async fn capture(
     )
         .claim(&[&payment.id], &[&payment.provider], &[], &[]);
     let claim: &Claim = { __claim };
-    return ::idempotent_runtime::deliver(
-            __pool,
-            __claim,
-            async move |__transaction| {
-                if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
-                    Captured,
-                > {
-                    return __result;
-                }
-                let tx: &mut Tx<'_> = { __transaction };
-                {
-                    let key = claim.idempotency_key("capture");
-                    payment.capture(tx, &key).await
-                }
-            },
-        )
-        .await;
+    return ::idempotent_runtime::__private::report_single(
+        ::idempotent_runtime::__private::process(
+                __pool,
+                ::idempotent_runtime::__private::Delivery::single(__claim),
+                async move |__transaction, _| {
+                    if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
+                        Captured,
+                    > {
+                        return __result;
+                    }
+                    let tx: &mut Tx<'_> = { __transaction };
+                    {
+                        let key = claim.idempotency_key("capture");
+                        payment.capture(tx, &key).await
+                    }
+                },
+            )
+            .await,
+    );
 }

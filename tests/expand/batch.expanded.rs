@@ -19,20 +19,22 @@ async fn grant_credit(
         .claim(&[&event.id], &[], &[], &[])
         .isolation(::idempotent_runtime::Isolation::Serializable);
     let claim: &Claim = { __claim };
-    return ::idempotent_runtime::deliver(
-            __pool,
-            __claim,
-            async move |__transaction| {
-                if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
-                    sqlx::Result<i64>,
-                > {
-                    return __result;
-                }
-                let tx: &mut PgTransaction<'_> = { __transaction };
-                '_body: { event.apply(tx, claim).await }
-            },
-        )
-        .await;
+    return ::idempotent_runtime::__private::report_single(
+        ::idempotent_runtime::__private::process(
+                __pool,
+                ::idempotent_runtime::__private::Delivery::single(__claim),
+                async move |__transaction, _| {
+                    if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
+                        sqlx::Result<i64>,
+                    > {
+                        return __result;
+                    }
+                    let tx: &mut PgTransaction<'_> = { __transaction };
+                    '_body: { event.apply(tx, claim).await }
+                },
+            )
+            .await,
+    );
 }
 /// # Idempotency …
 #[allow(dead_code)]

@@ -15,25 +15,27 @@ pub async fn grant_credit(
         parameters : & ["event"], options : "", }, 3078223078175627344u64
     )
         .claim(&[&event.id], &[], &[], &[]);
-    return ::idempotent_runtime::deliver(
-            __pool,
-            __claim,
-            async move |__transaction| {
-                if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
-                    sqlx::Result<i64>,
-                > {
-                    return __result;
-                }
-                let tx: &mut PgTransaction<'_> = { __transaction };
-                '_body: {
-                    sqlx::query_scalar(
-                            "UPDATE account SET cents = cents + $1 RETURNING cents",
-                        )
-                        .bind(event.cents)
-                        .fetch_one(&mut **tx)
-                        .await
-                }
-            },
-        )
-        .await;
+    return ::idempotent_runtime::__private::report_single(
+        ::idempotent_runtime::__private::process(
+                __pool,
+                ::idempotent_runtime::__private::Delivery::single(__claim),
+                async move |__transaction, _| {
+                    if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
+                        sqlx::Result<i64>,
+                    > {
+                        return __result;
+                    }
+                    let tx: &mut PgTransaction<'_> = { __transaction };
+                    '_body: {
+                        sqlx::query_scalar(
+                                "UPDATE account SET cents = cents + $1 RETURNING cents",
+                            )
+                            .bind(event.cents)
+                            .fetch_one(&mut **tx)
+                            .await
+                    }
+                },
+            )
+            .await,
+    );
 }

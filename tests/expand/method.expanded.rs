@@ -16,23 +16,25 @@ async fn ship(
         8898434360688487989u64
     )
         .claim(&[&self.region, &order.id], &[], &[], &[]);
-    return ::idempotent_runtime::deliver(
-            __pool,
-            __claim,
-            async move |__transaction| {
-                if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
-                    Result<(), ShippingError>,
-                > {
-                    return __result;
-                }
-                let tx: &mut MySqlTransaction<'_> = { __transaction };
-                let mut order = { order };
-                {
-                    order.carrier = self.carrier.clone();
-                    order.save(tx).await?;
-                    Ok(())
-                }
-            },
-        )
-        .await;
+    return ::idempotent_runtime::__private::report_single(
+        ::idempotent_runtime::__private::process(
+                __pool,
+                ::idempotent_runtime::__private::Delivery::single(__claim),
+                async move |__transaction, _| {
+                    if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
+                        Result<(), ShippingError>,
+                    > {
+                        return __result;
+                    }
+                    let tx: &mut MySqlTransaction<'_> = { __transaction };
+                    let mut order = { order };
+                    {
+                        order.carrier = self.carrier.clone();
+                        order.save(tx).await?;
+                        Ok(())
+                    }
+                },
+            )
+            .await,
+    );
 }

@@ -52,7 +52,7 @@ pub(crate) const SESSIONS: &str = "SELECT count(*) FROM information_schema.proce
 pub(crate) const ERRORS: &[(&str, Disposition)] = &[
     ("CREATE TABLE IF NOT EXISTS plans (plan enum('free')); INSERT INTO plans VALUES ('added later')", Retry),
     ("INSERT INTO effects VALUES (repeat('a', 101))", DeadLetter),
-    ("INSERT INTO parents VALUES ('2x')", DeadLetter),
+    ("INSERT INTO parents VALUES ('2x')", Retry), // the same code as an unknown enum label
     ("UPDATE exhausted SET body = '{'", DeadLetter),
     ("INSERT INTO partitioned VALUES (1)", Retry),
     ("INSERT INTO exhausted (name) VALUES ('next')", Retry),

@@ -53,8 +53,10 @@ fn handler_closure(options: &Options, body: &Group) -> TokenStream {
         }
     } else if options.each.is_some() {
         quote_spanned!(span=> async move |__transaction, __outcomes| #body)
-    } else {
+    } else if options.replay {
         quote_spanned!(span=> async move |__transaction| #body)
+    } else {
+        quote_spanned!(span=> async move |__transaction, _| #body)
     }
 }
 
@@ -68,7 +70,12 @@ fn call_runtime(handler: &Handler, options: &Options, closure: &TokenStream) -> 
         Options { join: true, .. } => quote_spanned!(span=> __private::process_joined_single),
         Options { each: Some(_), .. } => quote_spanned!(span=> __private::process_each),
         Options { replay: true, .. } => quote_spanned!(span=> replay),
-        _ => quote_spanned!(span=> deliver),
+        _ => {
+            // The body of `deliver`. Calling that would compile two more futures for each handler.
+            let delivery = quote_spanned!(span=> #runtime::__private::Delivery::single(__claim));
+            let finished = quote_spanned!(span=> #runtime::__private::process(#database, #delivery, #closure).await);
+            return quote_spanned!(span=> #runtime::__private::report_single(#finished));
+        }
     };
     quote_spanned!(span=> #runtime::#entry_point(#database, __claim, #closure).await)
 }

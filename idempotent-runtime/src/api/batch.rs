@@ -5,7 +5,8 @@ use tokio::time::Instant;
 use tracing::Instrument as _;
 
 use super::batch_results::{Results, Stop};
-use super::process::{Failed, process};
+use super::process::process;
+use super::report::{Failed, Finished};
 use crate::claim::Claim;
 use crate::database::Database;
 use crate::outcome::Outcome;
@@ -82,9 +83,9 @@ where
     F: AsyncFnOnce(&mut Transaction<'_, DB>, usize) -> Result<T, E> + Clone,
 {
     let encode = codec.as_ref().map(|codec| codec.encode);
-    let mut results = Results::new(claims, codec.map(|codec| codec.decode));
+    let mut results = Results::<T, E>::new(claims, codec.map(|codec| codec.decode));
     while let Some(group) = results.schedule.next_group() {
-        let mut delivery = Delivery::new(&group.claims, Mode::Batch);
+        let mut delivery = Delivery::new(&group.claims, Mode::Batch, results.span.clone());
         delivery.replays = encode.is_some();
         let mut started = Vec::new();
         let run = GroupRun {
@@ -94,8 +95,9 @@ where
             encode,
             handler: handler.clone(),
         };
-        let flow = process(pool, &mut delivery, async move |tx, work| run.call_handlers(tx, work).await);
-        match flow.instrument(results.span.clone()).await {
+        let flow = process(pool, delivery, async move |tx, work| run.call_handlers(tx, work).await);
+        let Finished { mut delivery, output } = flow.await;
+        match output {
             Ok(None) => results.group_succeeded(&group, &delivery, Vec::new()),
             Ok(Some(values)) => {
                 // After the commit, because a duplicate may repeat a message of the same group.

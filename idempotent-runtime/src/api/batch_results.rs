@@ -4,8 +4,7 @@ use std::io;
 
 use tracing::Span;
 
-use super::process::Failed;
-use super::report::{report_failure, report_message};
+use super::report::{Failed, report_failure, report_message};
 use crate::claim::Claim;
 use crate::database::Database;
 use crate::error::Error;
@@ -31,7 +30,7 @@ pub(super) struct Results<T, E> {
     slots: Vec<Option<Result<Outcome<T>, E>>>,
     decode: Option<Decode<T>>,
     /// Whether a handler ended a transaction. A redelivery would not report that again, so the results must be returned.
-    must_return_results: bool,
+    must_be_returned: bool,
 }
 
 impl<T, E: From<sqlx::Error>> Results<T, E> {
@@ -62,7 +61,7 @@ impl<T, E: From<sqlx::Error>> Results<T, E> {
         let message_spans = span.in_scope(|| scheduled.iter().map(message_span).collect());
         let slots = scheduled.iter().map(|_| None).collect();
         let mut results =
-            Self { schedule: Schedule::new(scheduled), span, message_spans, slots, decode, must_return_results: false };
+            Self { schedule: Schedule::new(scheduled), span, message_spans, slots, decode, must_be_returned: false };
         results.fail_all(invalid);
         results
     }
@@ -102,7 +101,7 @@ impl<T, E: From<sqlx::Error>> Results<T, E> {
             Failed::Handler(Stop::Failed { error, .. }) => error,
             Failed::Handler(Stop::Ended { .. }) => Failed::Library(lost(false)),
         };
-        self.must_return_results |= matches!(blame, Blame::CommittedEarly | Blame::Interrupted);
+        self.must_be_returned |= matches!(blame, Blame::CommittedEarly | Blame::Interrupted);
         match blame {
             Blame::Message(index) => self.fail(index, error),
             Blame::Undecided => {}
@@ -121,7 +120,7 @@ impl<T, E: From<sqlx::Error>> Results<T, E> {
 
     /// Ends the batch after a database failure: with the outer `Err`, or else by failing each remaining message.
     pub(super) fn abort(&mut self, error: Failed<E>) -> Result<(), E> {
-        if self.must_return_results
+        if self.must_be_returned
             && let Failed::Library(error) = &error
         {
             let remaining = (0..self.slots.len()).filter(|index| self.slots[*index].is_none());

@@ -1,22 +1,17 @@
 //! Delivers one message.
 
-use std::pin::pin;
-
 use sqlx::{Pool, Transaction};
 
-use super::process::Failed;
-use super::report::{report_finished, report_single};
+use super::process::process;
+use super::report::report_single;
 use crate::claim::Claim;
 use crate::database::Database;
 use crate::outcome::Outcome;
-use crate::pipeline::attempt::Next;
-use crate::pipeline::delivery::{Delivery, Verdict};
-use crate::pipeline::session::Session;
-use crate::telemetry::{self, in_span};
+use crate::pipeline::delivery::Delivery;
 
 /// Runs `handler` in a transaction that claims the message, unless an earlier delivery has claimed it.
 ///
-/// `#[idempotent]` expands to a call of this function. It commits if the handler returns `Ok`, and rolls back otherwise.
+/// This is the equivalent of `#[idempotent]`. It commits if the handler returns `Ok`, and rolls back otherwise.
 /// Acknowledge the message whenever it returns `Ok`.
 ///
 /// ```
@@ -58,25 +53,5 @@ where
     E: From<sqlx::Error>,
     F: AsyncFnOnce(&mut Transaction<'_, DB>) -> Result<T, E>,
 {
-    // This is the loop of `process`, written out. Most handlers come through here, and each async function between this
-    // one and the handler is compiled again for every handler. `tests/bench/compile` measures that cost.
-    let span = telemetry::message_span(claim);
-    let mut delivery = Delivery::single(claim);
-    let mut session = Session::new(pool, &delivery);
-    loop {
-        let miss = match in_span(&span, DB::begin_and_claim(&mut session, &mut delivery)).await {
-            Ok(mut claimed) => {
-                let result = in_span(&span, pin!(handler(&mut claimed.transaction))).await;
-                let verdict = Verdict::of(&result);
-                let finished = in_span(&span, DB::finish(claimed, &mut delivery, verdict)).await;
-                return report_finished(&span, claim, finished, result);
-            }
-            Err(miss) => miss,
-        };
-        match in_span(&span, DB::resolve(&mut session, &mut delivery, miss)).await {
-            Ok(Next::Retry) => {}
-            Ok(Next::Skip) => return report_single(&span, &delivery, Ok(None), None),
-            Err(error) => return report_single(&span, &delivery, Err(Failed::Library(error)), None),
-        }
-    }
+    report_single(process(pool, Delivery::single(claim), async move |tx, _| handler(tx).await).await)
 }

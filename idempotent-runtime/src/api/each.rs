@@ -1,15 +1,13 @@
 //! Delivers many messages to one call of a handler.
 
 use sqlx::{Pool, Transaction};
-use tracing::Instrument as _;
 
 use super::process::process;
 use super::report::report_each;
 use crate::claim::Claim;
 use crate::database::Database;
 use crate::outcome::{Batch, Outcome};
-use crate::pipeline::delivery::{Delivery, Mode};
-use crate::telemetry;
+use crate::pipeline::delivery::Delivery;
 
 /// Claims `messages` in one transaction, and calls `handler` once with those that are new, in input order.
 ///
@@ -44,12 +42,9 @@ where
     E: From<sqlx::Error>,
     F: AsyncFnOnce(&mut Transaction<'_, DB>, &[Outcome<()>]) -> Result<T, E>,
 {
-    let Some(first) = claims.first() else { return Ok(Batch { output: None, outcomes: Vec::new() }) };
-    let span = telemetry::batch_span(first, claims.len());
-    let mut delivery = Delivery::new(claims, Mode::Each);
-    let flow = process(pool, &mut delivery, async move |tx, work| handler(tx, &work.outcomes).await);
-    let output = flow.instrument(span.clone()).await;
-    report_each(&span, delivery, output)
+    let Some(delivery) = Delivery::each(claims) else { return Ok(Batch { output: None, outcomes: Vec::new() }) };
+    // Boxed, so that nested handlers stay within the compiler's recursion limit.
+    report_each(Box::pin(process(pool, delivery, async move |tx, work| handler(tx, &work.outcomes).await)).await)
 }
 
 /// Keeps the messages that the handler runs for.

@@ -6,18 +6,18 @@
 #[cfg(feature = "replay")]
 use serde::{Serialize, de::DeserializeOwned};
 use sqlx::Transaction;
-use tracing::Instrument as _;
 
 use super::each::{new_messages, split_claims};
 use super::process::process_joined;
 #[cfg(feature = "replay")]
 use super::replay::{decode, keep_value};
+#[cfg(feature = "replay")]
+use super::report::report_replayed;
 use super::report::{report_each, report_single};
 use crate::claim::Claim;
 use crate::database::{Database, Joinable};
 use crate::outcome::{Batch, Outcome};
-use crate::pipeline::delivery::{Delivery, Mode};
-use crate::telemetry;
+use crate::pipeline::delivery::Delivery;
 
 /// Claims the message and runs `handler` in the caller's transaction, unless the message was claimed before.
 ///
@@ -144,10 +144,7 @@ where
     F: FnOnce(&'t mut X, Vec<Outcome<()>>) -> Fut,
     Fut: Future<Output = (&'t mut X, Result<T, E>)>,
 {
-    let span = telemetry::message_span(claim);
-    let mut delivery = Delivery::single(claim);
-    let output = process_joined(transaction, &mut delivery, handler, None).instrument(span.clone()).await;
-    report_single(&span, &delivery, output, None)
+    report_single(process_joined(transaction, Delivery::single(claim), handler, None).await)
 }
 
 /// The form of [`join_replay`] that the attribute calls.
@@ -168,11 +165,8 @@ where
     F: FnOnce(&'t mut X, Vec<Outcome<()>>) -> Fut,
     Fut: Future<Output = (&'t mut X, Result<T, E>)>,
 {
-    let span = telemetry::message_span(claim);
-    let mut delivery = Delivery::single(claim);
-    delivery.replays = true;
-    let output = process_joined(transaction, &mut delivery, handler, Some(keep_value)).instrument(span.clone()).await;
-    report_single(&span, &delivery, output, Some(decode))
+    let delivery = Delivery::single(claim).with_replay();
+    report_replayed(process_joined(transaction, delivery, handler, Some(keep_value)).await, Some(decode))
 }
 
 /// The form of [`join_each`] that the attribute calls.
@@ -191,9 +185,6 @@ where
     F: FnOnce(&'t mut X, Vec<Outcome<()>>) -> Fut,
     Fut: Future<Output = (&'t mut X, Result<T, E>)>,
 {
-    let Some(first) = claims.first() else { return Ok(Batch { output: None, outcomes: Vec::new() }) };
-    let span = telemetry::batch_span(first, claims.len());
-    let mut delivery = Delivery::new(claims, Mode::Each);
-    let output = process_joined(transaction, &mut delivery, handler, None).instrument(span.clone()).await;
-    report_each(&span, delivery, output)
+    let Some(delivery) = Delivery::each(claims) else { return Ok(Batch { output: None, outcomes: Vec::new() }) };
+    report_each(process_joined(transaction, delivery, handler, None).await)
 }

@@ -8,8 +8,8 @@ mod insert;
 pub(crate) mod join;
 pub(crate) mod migrate;
 pub(crate) mod position;
-mod process;
+pub(crate) mod process;
 pub(crate) mod purge;
 #[cfg(feature = "replay")]
 pub(crate) mod replay;
-mod report;
+pub(crate) mod report;

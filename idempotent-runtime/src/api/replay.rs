@@ -5,17 +5,15 @@ use std::fmt::Write as _;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sqlx::{Pool, Transaction};
-use tracing::Instrument as _;
 
 use super::batch::{Codec, process_batch};
 use super::process::process;
-use super::report::report_single;
+use super::report::report_replayed;
 use crate::claim::Claim;
 use crate::database::Database;
 use crate::error::Error;
 use crate::outcome::Outcome;
 use crate::pipeline::delivery::{Delivery, Work};
-use crate::telemetry;
 
 /// The largest value that is stored, in bytes of JSON.
 const MAX_VALUE_SIZE: usize = 1 << 20;
@@ -37,12 +35,10 @@ where
     E: From<sqlx::Error>,
     F: AsyncFnOnce(&mut Transaction<'_, DB>) -> Result<T, E>,
 {
-    let span = telemetry::message_span(claim);
-    let mut delivery = Delivery::single(claim);
-    delivery.replays = true;
-    let flow = process(pool, &mut delivery, async move |tx, work| keep_value(handler(tx).await, work));
-    let output = flow.instrument(span.clone()).await;
-    report_single(&span, &delivery, output, Some(decode))
+    let delivery = Delivery::single(claim).with_replay();
+    // Boxed, so that nested handlers stay within the compiler's recursion limit.
+    let flow = Box::pin(process(pool, delivery, async move |tx, work| keep_value(handler(tx).await, work)));
+    report_replayed(flow.await, Some(decode))
 }
 
 /// Works like [`deliver_batch`](crate::deliver_batch), and stores each value as [`replay`] does.

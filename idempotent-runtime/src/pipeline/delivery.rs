@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use tracing::Span;
 
 use crate::claim::Claim;
 use crate::error::Error;
@@ -15,10 +16,11 @@ use crate::store::token::random_token;
 use crate::{catalog, telemetry};
 
 /// One or more messages that are claimed and handled in one transaction.
-pub(crate) struct Delivery<'a> {
+pub struct Delivery<'a> {
     /// Never empty.
     pub(crate) claims: &'a [Claim],
     pub(super) mode: Mode,
+    pub(crate) span: Span,
     /// Whether duplicates need their stored values.
     pub(crate) replays: bool,
     pub(crate) work: Work,
@@ -44,7 +46,7 @@ pub(crate) enum Mode {
 
 /// The part of a delivery that the code around the handler reads and writes.
 #[derive(Default)]
-pub(crate) struct Work {
+pub struct Work {
     /// The outcome of each message, provided that the transaction commits.
     pub(crate) outcomes: Vec<Outcome<()>>,
     /// The JSON to store for replay, with the index of its message.
@@ -83,10 +85,11 @@ impl Verdict {
 }
 
 impl<'a> Delivery<'a> {
-    pub(crate) fn new(claims: &'a [Claim], mode: Mode) -> Self {
+    pub(crate) fn new(claims: &'a [Claim], mode: Mode, span: Span) -> Self {
         Self {
             claims,
             mode,
+            span,
             replays: false,
             work: Work::default(),
             originals: HashMap::new(),
@@ -97,8 +100,21 @@ impl<'a> Delivery<'a> {
         }
     }
 
-    pub(crate) fn single(claim: &'a Claim) -> Self {
-        Self::new(std::slice::from_ref(claim), Mode::Single)
+    /// Creates the delivery of one message.
+    #[must_use]
+    pub fn single(claim: &'a Claim) -> Self {
+        Self::new(std::slice::from_ref(claim), Mode::Single, telemetry::message_span(claim))
+    }
+
+    /// Creates a delivery whose messages succeed or fail together, or returns `None` if there are none.
+    pub(crate) fn each(claims: &'a [Claim]) -> Option<Self> {
+        Some(Self::new(claims, Mode::Each, telemetry::batch_span(claims.first()?, claims.len())))
+    }
+
+    /// Makes duplicates load their stored values.
+    #[cfg(feature = "replay")]
+    pub(crate) fn with_replay(self) -> Self {
+        Self { replays: true, ..self }
     }
 
     pub(crate) fn validate(&self) -> sqlx::Result<()> {

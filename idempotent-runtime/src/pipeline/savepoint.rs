@@ -22,6 +22,7 @@ pub(crate) async fn claim_in_savepoint<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &mut Delivery<'_>,
 ) -> sqlx::Result<bool> {
+    delivery.validate()?;
     if delivery.claims.iter().any(|claim| claim.isolation.is_some()) {
         let problem = "`isolation` cannot be combined with `join`: set the level when you begin the transaction";
         return Err(sqlx::Error::InvalidArgument(problem.to_owned()));

@@ -117,6 +117,7 @@ END
     export HOME="$PWD" ERL_INETRC="$PWD/inetrc" RABBITMQ_ALLOW_INPUT=1 RABBITMQ_NODENAME=tests@localhost
     export RABBITMQ_CONFIG_FILE="$PWD/rabbitmq.conf" RABBITMQ_CONF_ENV_FILE=/dev/null
     export RABBITMQ_ENABLED_PLUGINS_FILE="$PWD/plugins" RABBITMQ_MNESIA_BASE="$PWD" RABBITMQ_LOG_BASE="$PWD"
+    export RABBITMQ_SCHEDULER_BIND_TYPE=u # Otherwise every broker is pinned to the first core.
     export RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS="+S 1 -noinput -sname tests@localhost -start_epmd false -dist_listen false -erl_epmd_port 1"
     exec "${IDEMPOTENT_TEST_RABBITMQ_SERVER:-/usr/lib/rabbitmq/bin/rabbitmq-server}"
 }

@@ -68,9 +68,9 @@ async fn the_claim_commits_or_rolls_back_with_the_caller() {
         assert_eq!(settings(&mut *tx).await, before);
         assert_eq!(world.claims().await, 0);
         if expected == 1 {
-            tx.commit().await.unwrap()
+            tx.commit().await.unwrap();
         } else {
-            tx.rollback().await.unwrap()
+            tx.rollback().await.unwrap();
         }
         assert_eq!((world.effects().await, world.claims().await), (expected, expected));
     }

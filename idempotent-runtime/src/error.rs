@@ -167,7 +167,7 @@ fn describe_not_migrated(cause: &sqlx::Error) -> String {
         sqlx::Error::Configuration(explanation) => explanation.to_string(),
         _ => format!(
             "`processed_messages` or its positions table is missing or out of date; run \
-             `idempotent_runtime::migrate(&pool)` at startup ({cause})"
+             `idempotent_runtime::migrate(&pool)` at startup, and on PostgreSQL check `search_path` ({cause})"
         ),
     }
 }

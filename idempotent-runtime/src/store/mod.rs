@@ -8,6 +8,7 @@ mod mysql;
 mod postgres;
 pub(crate) mod rows;
 pub(crate) mod schema;
+#[cfg_attr(not(feature = "testing"), allow(dead_code, reason = "only `testing::check` takes snapshots"))]
 pub(crate) mod snapshot;
 #[cfg(feature = "sqlite")]
 mod sqlite;

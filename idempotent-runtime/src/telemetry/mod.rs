@@ -70,21 +70,32 @@ pub(crate) fn record_failure(span: &Span, claims: &[Claim], error: Option<&sqlx:
     span.record("otel.status_code", "ERROR");
     span.record("error.type", if error.is_some() { "delivery" } else { "handler" });
 
-    let _entered = span.enter();
+    span.in_scope(|| log_failure(claims, error));
+    #[cfg(feature = "metrics")]
+    for claim in claims {
+        counters::count_message(claim, "failed");
+    }
+}
+
+fn log_failure(claims: &[Claim], error: Option<&sqlx::Error>) {
+    if let Some(Error::PredecessorFailed { index, .. }) = error.and_then(|error| Error::find(error)) {
+        // The message that failed has its own warning.
+        tracing::debug!(target: TARGET, failed_index = index, "message held back");
+        return;
+    }
     let message = if let [claim] = claims { Some(claim) } else { None };
+    let position = message.and_then(|claim| claim.position.as_ref());
     tracing::warn!(
         target: TARGET,
         consumer = claims.first().map(|claim| claim.consumer),
         sender = message.map(|claim| claim.sender.as_str()),
         key = message.map(|claim| claim.key.as_str()),
+        entity = position.map(|position| position.entity.as_str()),
+        number = position.map(|position| position.number),
         outcome = "failed",
         error = error.map_or_else(|| "the handler returned an error".to_owned(), describe),
         "delivery failed"
     );
-    #[cfg(feature = "metrics")]
-    for claim in claims {
-        counters::count_message(claim, "failed");
-    }
 }
 
 /// Formats an error, without the prefix that sqlx puts before the library's own errors.

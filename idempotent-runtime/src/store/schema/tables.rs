@@ -130,9 +130,10 @@ impl Table {
             State::Missing => "does not exist: call `idempotent_runtime::migrate` at startup".to_owned(),
             State::Format1 => "has an older format: call `idempotent_runtime::migrate` to upgrade it".to_owned(),
             State::Foreign { reason } => format!(
-                "does not belong to idempotent-runtime ({reason}), and was left untouched: rename it, or give this \
-                 service its own database or PostgreSQL schema (see `migrate_in`). If it does hold this library's \
-                 rows, restore its original definition instead"
+                "does not belong to idempotent-runtime ({reason}), and was left untouched. If it does hold this \
+                 library's rows, restore its original columns and primary key, or old messages will run again. \
+                 Otherwise rename it, or give this service its own database or PostgreSQL schema (`migrate_in`, with \
+                 that schema first in `search_path`)"
             ),
         };
         Err(not_migrated(format!("the table `{}` {problem}", self.name)))

@@ -28,8 +28,7 @@ impl Store for Sqlite {
     const SENTINEL_MISSING: Failure = Failure::MissingTable;
     const COMMIT: &str = "RELEASE idempotent_claim; COMMIT; SELECT 'idempotent_claim'";
     const ROLLBACK: &str = "RELEASE idempotent_claim; ROLLBACK; SELECT 'idempotent_claim'";
-    // ROLLBACK fails outside a transaction, so the savepoint begins one. A duplicate needs this request too: if sqlx's
-    // worker thread has died, an insert returns no row and no error.
+    // ROLLBACK fails outside a transaction, so the savepoint begins one.
     const RESET_TRANSACTION: &str = "SAVEPOINT idempotent_claim; ROLLBACK; SELECT 'idempotent_claim'";
 
     async fn begin(connection: &mut SqliteConnection, options: BeginOptions) -> sqlx::Result<SqliteTransaction<'_>> {
@@ -37,6 +36,12 @@ impl Store for Sqlite {
         let Some(original) = options.busy_timeout else { return connection.begin_with(BEGIN).await };
         let sql = format!("{}; {BEGIN}; {}", busy_timeout_pragma(options.lock_wait), busy_timeout_pragma(original));
         connection.begin_with(AssertSqlSafe(sql)).await
+    }
+
+    /// Dropping the transaction has queued the rollback. The ping shows that sqlx's worker thread is alive: after it has
+    /// died, an insert returns no row and no error, which looks like a duplicate.
+    async fn end_skipped(connection: &mut SqliteConnection) -> sqlx::Result<()> {
+        connection.ping().await
     }
 
     async fn recover(connection: &mut SqliteConnection) -> bool {

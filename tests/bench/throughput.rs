@@ -30,6 +30,10 @@ pub(crate) async fn run<DB: Backend>(pool: &Pool<DB>, load: Load) -> Result<Samp
     let mut workers = create_workers(pool, load).await?;
     // Prepares statements, and stores the claims that `Workload::Duplicates` repeats.
     run_workers(&mut workers, Workload::New, WARM_UP).await?;
+    if load.workload == Workload::Duplicates {
+        // On MariaDB, a connection's first duplicate also inspects the server's configuration.
+        run_workers(&mut workers, Workload::Duplicates, 2 * WARM_UP).await?;
+    }
     let cents_before = DB::fetch_number(pool, DB::TOTAL_CENTS).await?;
 
     let cutoff = if load.workload == Workload::Shared { DEADLOCK_CUTOFF } else { Duration::MAX };

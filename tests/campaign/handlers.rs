@@ -7,7 +7,7 @@ use sqlx::{AssertSqlSafe, Executor, Transaction};
 use tokio::time::sleep;
 
 use crate::log::Log;
-use crate::message::Message;
+use crate::message::{Kind, Message};
 
 /// Runs SQL on any database, so that callers need not repeat sqlx's `Executor` bound.
 pub(crate) trait Backend: Database {
@@ -26,6 +26,9 @@ where
 /// Moves money, locking the accounts in an order that causes deadlocks. One run in 25 fails after its writes.
 async fn apply<DB: Backend>(tx: &mut Transaction<'_, DB>, message: &Message, log: &Log) -> sqlx::Result<()> {
     let Message { id, payer, payee, cents } = message;
+    // On MySQL, a joined handler must return its errors: after an ignored deadlock, its statements would autocommit.
+    let must_return_errors = DB::NAME == "MySQL" && matches!(message.kind(), Kind::Join);
+    let ignores_errors = message.ignores_errors() && !must_return_errors;
     let run = fastrand::u32(..);
     log.write(id, format!("run {run}"));
     for sql in [
@@ -37,7 +40,7 @@ async fn apply<DB: Backend>(tx: &mut Transaction<'_, DB>, message: &Message, log
     ] {
         if let Err(error) = DB::run_sql(tx, sql).await {
             log.write(id, format!("statement-error {error}"));
-            if !message.ignores_errors() {
+            if !ignores_errors {
                 return Err(error);
             }
         }

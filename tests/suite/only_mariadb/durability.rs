@@ -45,7 +45,9 @@ async fn deliver(pool: &MySqlPool, mode: Mode, key: &str) -> Outcome<()> {
 /// Without a binary log, InnoDB makes a commit visible before it is durable. Delaying the log flush widens that window.
 #[tokio::test]
 async fn claim_seen_by_a_duplicate_survives_a_crash() {
-    let mut server = Server::own_mariadb_with("--skip-log-bin --innodb-flush-log-at-timeout=2700").await;
+    // MySQL's log writer threads would write the log in the background.
+    let options = "--skip-log-bin --innodb-flush-log-at-timeout=2700 --loose-innodb-log-writer-threads=OFF";
+    let mut server = Server::own_mariadb_with(options).await;
     let pool = MySqlPool::connect(server.database().await.url()).await.unwrap();
     migrate(&pool).await.unwrap();
     let process_without_flush = async |key: &str| {

@@ -31,7 +31,7 @@ async fn main() {
     let log = Log::open(log_path, Duration::from_millis(elapsed.parse().expect("invalid time")));
     let phase = if phase == Phase::Drain.as_str() { Phase::Drain } else { Phase::Faults };
     // The timeout stops orphaned consumers if the injector is killed.
-    let _ = timeout(6 * ROUND, async {
+    let _ = timeout(15 * ROUND, async {
         match database.as_str() {
             "postgres" => Box::pin(consumer::run::<sqlx::Postgres>(url, seed, &log, phase)).await,
             "mariadb" => Box::pin(consumer::run::<sqlx::MySql>(url, seed, &log, phase)).await,

@@ -82,13 +82,13 @@ pub(super) async fn fetch_bounded(
     lock_wait: Duration,
     bind: impl Fn(PgQuery) -> PgQuery,
 ) -> sqlx::Result<PgRow> {
-    let mut may_be_citus = HAS_SEEN_CITUS.load(Ordering::Relaxed);
+    let mut may_be_citus = has_seen_citus();
     // Repeats once, the first time that the process meets Citus.
     loop {
         if may_be_citus && let Some(previous) = set_timeout_on_citus(connection, lock_wait).await? {
             return bind(sqlx::query(statement.citus).bind(previous)).fetch_one(connection).await;
         }
-        let query = sqlx::query(statement.postgres).bind(milliseconds(lock_wait.max(MIN_LOCK_WAIT)));
+        let query = sqlx::query(statement.postgres).bind(lock_timeout(lock_wait));
         let row = bind(query).fetch_one(&mut *connection).await?;
         if row.try_get("is_bounded")? {
             return Ok(row);
@@ -106,6 +106,15 @@ async fn set_timeout_on_citus(connection: &mut PgConnection, lock_wait: Duration
         SELECT current_setting('statement_timeout'), set_config('statement_timeout', $1, true)
         WHERE current_setting('citus.version', true) IS NOT NULL";
     sqlx::query_scalar(sql).bind(milliseconds(lock_wait + CITUS_WORK_TIME)).fetch_optional(connection).await
+}
+
+pub(super) fn has_seen_citus() -> bool {
+    HAS_SEEN_CITUS.load(Ordering::Relaxed)
+}
+
+/// Formats a wait as a value for `lock_timeout`.
+pub(super) fn lock_timeout(lock_wait: Duration) -> String {
+    milliseconds(lock_wait.max(MIN_LOCK_WAIT))
 }
 
 fn milliseconds(duration: Duration) -> String {

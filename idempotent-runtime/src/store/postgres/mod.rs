@@ -3,6 +3,7 @@
 //! The sentinel is a cursor. It cannot be read in an aborted transaction, and unlike a savepoint it starts no
 //! subtransaction.
 
+mod bind;
 mod lock_wait;
 mod sql;
 mod values;
@@ -14,7 +15,8 @@ use sqlx::{
     AssertSqlSafe, Connection as _, Executor as _, FromRow, PgTransaction, Postgres, Row as _, SqlSafeStr as _, SqlStr,
 };
 
-use self::lock_wait::{PgQuery, fetch_bounded};
+use self::bind::{bind_claim, bind_claims, bind_key, bind_positions, query_by_keys};
+use self::lock_wait::{fetch_bounded, has_seen_citus, lock_timeout};
 use super::interface::{BeginOptions, Failure, Inserted, Scope, Store, Values};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition};
 use super::token::FORMAT_1_TOKEN;
@@ -31,11 +33,33 @@ impl Store for Postgres {
     const RESET_TRANSACTION: &str = "ROLLBACK; BEGIN; SELECT 'idempotent_claim'";
 
     async fn begin(connection: &mut PgConnection, options: BeginOptions) -> sqlx::Result<PgTransaction<'_>> {
-        let sql = match options.isolation {
-            Some(level) => format!("BEGIN ISOLATION LEVEL {}; {DECLARE_SENTINEL}", level.as_sql()),
-            None => format!("BEGIN; {DECLARE_SENTINEL}"),
-        };
-        connection.begin_with(AssertSqlSafe(sql)).await
+        connection.begin_with(AssertSqlSafe(begin_sql(options))).await
+    }
+
+    async fn begin_and_insert<'c>(
+        connection: &'c mut PgConnection,
+        options: BeginOptions,
+        claim: NewClaim<'_>,
+    ) -> sqlx::Result<(PgTransaction<'c>, Inserted)> {
+        const INVALID_PARAMETER_VALUE: &str = "22023";
+
+        let mut transaction = Self::begin(connection, options).await?;
+        if !has_seen_citus() {
+            let query = bind_claim(sqlx::query(sql::INSERT_FIRST_CLAIM).bind(lock_timeout(options.lock_wait)), &claim);
+            match query.fetch_optional(&mut *transaction).await {
+                Ok(None) => return Ok((transaction, Inserted::default())),
+                Ok(Some(row)) => {
+                    return Ok((transaction, Inserted { tokens: vec![claim.token], scope: Some(decode_scope(&row)?) }));
+                }
+                // This is Citus. Start over, with the statement that works there.
+                Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(INVALID_PARAMETER_VALUE) => {
+                    transaction.execute(AssertSqlSafe(format!("ROLLBACK; {}", begin_sql(options)))).await?;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        let inserted = Self::insert_claims(&mut transaction, &[claim], options.lock_wait).await?;
+        Ok((transaction, inserted))
     }
 
     /// Does nothing: dropping the transaction has queued a ROLLBACK, and PostgreSQL flushes a commit before showing it.
@@ -72,8 +96,7 @@ impl Store for Postgres {
             _ => fetch_bounded(connection, sql::INSERT_CLAIMS, lock_wait, |query| bind_claims(query, claims)).await?,
         };
         let tokens: Option<Vec<i64>> = row.try_get("tokens")?;
-        let scope = Scope { role: row.try_get("role")?, search_path: row.try_get("search_path")? };
-        Ok(Inserted { tokens: tokens.unwrap_or_default(), scope: Some(scope) })
+        Ok(Inserted { tokens: tokens.unwrap_or_default(), scope: Some(decode_scope(&row)?) })
     }
 
     async fn fetch_claim(connection: &mut PgConnection, claim: PrimaryKey<'_>) -> sqlx::Result<Option<StoredClaim>> {
@@ -186,40 +209,15 @@ impl Store for Postgres {
     }
 }
 
-/// Builds a query that joins a table to primary keys. It is planned each time, because a plan that was cached while the
-/// table was small would keep scanning all of it.
-fn query_by_keys(sql: &'static str, keys: &[PrimaryKey<'_>]) -> PgQuery {
-    bind_keys(sqlx::query(sql).persistent(false), keys)
+fn begin_sql(options: BeginOptions) -> String {
+    match options.isolation {
+        Some(level) => format!("BEGIN ISOLATION LEVEL {}; {DECLARE_SENTINEL}", level.as_sql()),
+        None => format!("BEGIN; {DECLARE_SENTINEL}"),
+    }
 }
 
-fn bind_key(query: PgQuery, key: PrimaryKey<'_>) -> PgQuery {
-    query.bind(key.consumer).bind(key.sender).bind(key.name)
-}
-
-fn bind_keys(query: PgQuery, keys: &[PrimaryKey<'_>]) -> PgQuery {
-    query.bind(column(keys, |key| key.consumer)).bind(column(keys, |key| key.sender)).bind(column(keys, |key| key.name))
-}
-
-fn bind_claim(query: PgQuery, claim: &NewClaim<'_>) -> PgQuery {
-    bind_key(query, claim.primary_key)
-        .bind(claim.token)
-        .bind(claim.fingerprint)
-        .bind(claim.occurred_at)
-        .bind(claim.retention)
-}
-
-fn bind_claims(query: PgQuery, claims: &[NewClaim<'_>]) -> PgQuery {
-    bind_keys(query, &column(claims, |claim| claim.primary_key))
-        .bind(column(claims, |claim| claim.token))
-        .bind(column(claims, |claim| claim.fingerprint))
-        .bind(column(claims, |claim| claim.occurred_at))
-        .bind(column(claims, |claim| claim.retention))
-}
-
-fn bind_positions(query: PgQuery, positions: &[NewPosition<'_>]) -> PgQuery {
-    bind_keys(query, &column(positions, |position| position.primary_key))
-        .bind(column(positions, |position| position.number))
-        .bind(column(positions, |position| position.token))
+fn decode_scope(row: &PgRow) -> sqlx::Result<Scope> {
+    Ok(Scope { role: row.try_get("role")?, search_path: row.try_get("search_path")? })
 }
 
 /// Turns the parallel arrays of [`sql::LOCK_POSITIONS`] into rows.
@@ -234,9 +232,4 @@ fn decode_positions(row: &PgRow) -> sqlx::Result<Vec<StoredPosition>> {
         positions.push(StoredPosition::new((consumer, sender, entity, numbers[index], tokens[index])));
     }
     Ok(positions)
-}
-
-/// Collects one field of each row, to bind as an array.
-fn column<R, T>(rows: &[R], field: impl Fn(&R) -> T) -> Vec<T> {
-    rows.iter().map(field).collect()
 }

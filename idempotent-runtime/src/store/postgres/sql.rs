@@ -2,6 +2,21 @@
 
 use super::lock_wait::{Bounded, bounded};
 
+/// The fastest way to insert one claim, with the parameters of [`INSERT_CLAIM`]. It has two limits:
+///
+/// - It restores `lock_timeout` only if it inserts the row, so after a duplicate the transaction must be rolled back.
+/// - On Citus, where its wait would be unbounded, it fails on purpose by setting an invalid timeout.
+pub(super) const INSERT_FIRST_CLAIM: &str = "
+    INSERT INTO processed_messages (consumer, sender, key, token, fingerprint, expires_at)
+    SELECT $2, $3, $4, $5, $6,
+        greatest(clock_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond') + $8 * interval '1 microsecond'
+    WHERE set_config('idempotent.lock_timeout', current_setting('lock_timeout'), true)
+        || set_config('lock_timeout', coalesce('detected Citus ' || current_setting('citus.version', true), $1), true)
+        <> ''
+    ON CONFLICT (consumer, sender, key) DO NOTHING
+    RETURNING current_setting('role') AS role, current_setting('search_path') AS search_path,
+        set_config('lock_timeout', current_setting('idempotent.lock_timeout'), true)";
+
 /// Cheaper than [`INSERT_CLAIMS`] with arrays of one element. `greatest` ignores a NULL `occurred_at`.
 pub(super) const INSERT_CLAIM: Bounded = bounded! {
     into: "processed_messages (consumer, sender, key, token, fingerprint, expires_at)",

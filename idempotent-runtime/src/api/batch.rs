@@ -18,8 +18,8 @@ use crate::telemetry;
 /// Runs `handler` for each new message in one transaction, and returns one result for each message, in input order.
 ///
 /// `#[idempotent(batch(…))]` generates a call of this function. The handler receives the index of its message. An inner
-/// `Ok` is committed, and its message can be acknowledged. Up to 1,000 messages share a transaction, and with it their
-/// locks, `now()` and any `SET LOCAL`.
+/// `Ok` is committed, and its message can be acknowledged. Up to 1,000 messages (100,000 on SQLite) share a
+/// transaction, and with it their locks, `now()` and any `SET LOCAL`.
 ///
 /// If a message fails, the transaction is rolled back and the others run again in smaller groups. The handler may
 /// therefore run more than once for a message, but only one run commits.
@@ -83,7 +83,7 @@ where
     F: AsyncFnOnce(&mut Transaction<'_, DB>, usize) -> Result<T, E> + Clone,
 {
     let encode = codec.as_ref().map(|codec| codec.encode);
-    let mut results = Results::<T, E>::new(claims, codec.map(|codec| codec.decode));
+    let mut results = Results::<T, E>::new::<DB>(claims, codec.map(|codec| codec.decode));
     while let Some(group) = results.schedule.next_group() {
         let mut delivery = Delivery::new(&group.claims, Mode::Batch, results.span.clone());
         delivery.replays = encode.is_some();

@@ -35,7 +35,7 @@ pub(super) struct Results<T, E> {
 
 impl<T, E: From<sqlx::Error>> Results<T, E> {
     /// Schedules the messages, and fails those whose claims are invalid.
-    pub(super) fn new(claims: Vec<sqlx::Result<Claim>>, decode: Option<Decode<T>>) -> Self {
+    pub(super) fn new<DB: Database>(claims: Vec<sqlx::Result<Claim>>, decode: Option<Decode<T>>) -> Self {
         let first = claims.iter().flatten().next();
         let span = first.map_or_else(Span::none, |first| telemetry::batch_span(first, claims.len()));
 
@@ -60,8 +60,14 @@ impl<T, E: From<sqlx::Error>> Results<T, E> {
         let message_span = |claim: &Option<Claim>| claim.as_ref().map_or_else(Span::none, telemetry::message_span);
         let message_spans = span.in_scope(|| scheduled.iter().map(message_span).collect());
         let slots = scheduled.iter().map(|_| None).collect();
-        let mut results =
-            Self { schedule: Schedule::new(scheduled), span, message_spans, slots, decode, must_be_returned: false };
+        let mut results = Self {
+            schedule: Schedule::new(scheduled, DB::MAX_GROUP),
+            span,
+            message_spans,
+            slots,
+            decode,
+            must_be_returned: false,
+        };
         results.fail_all(invalid);
         results
     }

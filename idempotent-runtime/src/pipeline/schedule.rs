@@ -14,15 +14,13 @@ use crate::error::Error;
 use crate::store::interface::Store;
 use crate::store::rows::PrimaryKey;
 
-/// Larger groups gain little from sharing a commit, and hold their locks longer.
-const MAX_GROUP: usize = 1000;
-
 /// The messages of a batch that have no result yet.
 pub(crate) struct Schedule {
     messages: Vec<Message>,
     /// Indexes in ascending order. Finished messages are dropped when they reach the front.
     pending: VecDeque<usize>,
     size_limit: usize,
+    max_group: usize,
     /// Whether a group has used up the `wait`. Later groups do not wait again.
     has_waited: bool,
 }
@@ -70,7 +68,7 @@ pub(crate) enum Blame {
 
 impl Schedule {
     /// Schedules a batch. `None` stands for a message whose claim could not be built.
-    pub(crate) fn new(claims: Vec<Option<Claim>>) -> Self {
+    pub(crate) fn new(claims: Vec<Option<Claim>>, max_group: usize) -> Self {
         let mut successors = vec![None; claims.len()];
         let mut last_of_entity = HashMap::new();
         for (index, claim) in claims.iter().enumerate() {
@@ -86,7 +84,7 @@ impl Schedule {
             successor,
             runs_alone: false,
         });
-        Self { messages: messages.collect(), pending, size_limit: MAX_GROUP, has_waited: false }
+        Self { messages: messages.collect(), pending, size_limit: max_group, max_group, has_waited: false }
     }
 
     /// Takes the next messages to run, or returns `None` if every message has a result.
@@ -111,7 +109,7 @@ impl Schedule {
     }
 
     pub(crate) fn group_succeeded(&mut self, group: &Group) {
-        self.size_limit = (2 * group.indexes.len()).clamp(self.size_limit, MAX_GROUP);
+        self.size_limit = (2 * group.indexes.len()).clamp(self.size_limit, self.max_group);
     }
 
     /// Schedules the messages of a failed group again, and decides who gets the error.

@@ -80,6 +80,8 @@ pub(crate) enum Values {
 pub(crate) trait Store: sqlx::Database {
     /// The most rows that one call may be given.
     const MAX_ROWS: usize = 1000;
+    /// The most messages of a batch that share a transaction. More would gain little, and hold their locks longer.
+    const MAX_GROUP: usize = 1000;
     /// How long a statement waits for a lock while the pool is short of connections.
     const SHORT_LOCK_WAIT: Duration = Duration::from_millis(50);
     /// Whether the database runs in this process, so that a statement costs no network round trip.

@@ -22,6 +22,8 @@ const SQLITE_BUSY: u32 = 5;
 const SQLITE_READONLY: u32 = 8;
 
 impl Store for Sqlite {
+    // Each commit writes every index page that it touched, so with random keys many commits cost much more than one.
+    const MAX_GROUP: usize = 100_000;
     const IS_EMBEDDED: bool = true;
 
     // A missing savepoint and a missing table have the same code.

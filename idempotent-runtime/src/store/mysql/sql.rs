@@ -65,10 +65,11 @@ pub(super) fn begin_and_insert(options: BeginOptions, claim: NewClaim<'_>) -> St
     if options.lock_wait < Duration::from_secs(1) {
         start = format!("{}; {start}", mysql_fail_if_locked(claim.primary_key));
     }
+    // The binary log records a statement in a block from its first word, so it must not begin inside a comment.
     format!(
-        "{MARIADB_BEGIN_BLOCK} {DISABLE_AUTOCOMMIT} {mysql_limit_wait}; \
+        "{mariadb_no_wait} {MARIADB_BEGIN_BLOCK} {DISABLE_AUTOCOMMIT} {mysql_limit_wait}; \
          {start}; \
-         {mariadb_no_wait} INSERT {into_claims}; \
+         INSERT {into_claims}; \
          {MYSQL_RESTORE_WAIT} {MARIADB_END_BLOCK}"
     )
 }

@@ -16,12 +16,16 @@ use super::encoding::{FilledTemplate, Part, to_hex};
 /// | `uuid::Uuid` (feature `uuid`) | hyphenated, lower case |
 /// | calendar dates (features `chrono`, `time`, `jiff`) | `2026-11-30` |
 /// | `serde_json::Value` (feature `json`) | a string without its quotes, or an integer |
-/// | tuples of two to four parts | like the template `"{a}:{b}"` |
+/// | tuples of two to four parts | the escaped parts, joined with `:` |
 /// | references, smart pointers, `Option` | the text of the inner value |
 ///
 /// In a key, sender or entity, these values fail with [`Error::MissingKey`](crate::Error::MissingKey): `None`, blank
 /// text, empty bytes, and JSON other than a string or an integer. A fingerprint accepts them all, and covers a whole
-/// JSON value regardless of the order of its object keys.
+/// JSON value regardless of the order of its object keys. It tells integers from floats, so `10` and `10.0` differ.
+///
+/// A tuple that is passed directly to a [`Claim`](crate::Claim) method is stored like the template `"{a}:{b}"`. In a
+/// placeholder, as in `"{pair}"`, its text is escaped a second time, so the two are not interchangeable: `("a b", 1)`
+/// is stored as `a%20b:1` and as `a%2520b:1`.
 ///
 /// Floats and timestamps do not implement this trait, because brokers and databases may change their precision between
 /// deliveries. If one really identifies the message, add a method that converts it to an integer.

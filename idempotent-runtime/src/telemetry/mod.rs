@@ -26,7 +26,7 @@ pub(crate) fn batch_span(first: &Claim, count: usize) -> Span {
     span(first.consumer, None, Some(count))
 }
 
-/// The dotted fields follow OpenTelemetry's conventions for messaging spans.
+/// The dotted fields use OpenTelemetry's names. There is no `messaging.system`, because only the caller knows the broker.
 fn span(consumer: &str, message: Option<&Claim>, count: Option<usize>) -> Span {
     let key = message.map(|claim| claim.key.as_str()).filter(|key| !key.is_empty());
     let position = message.and_then(|claim| claim.position.as_ref());

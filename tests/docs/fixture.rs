@@ -44,7 +44,7 @@ CREATE TABLE accounts (id bigint PRIMARY KEY, cents bigint NOT NULL);
 CREATE TABLE payments (id bigint GENERATED ALWAYS AS IDENTITY, account bigint, cents bigint NOT NULL);
 CREATE TABLE orders (id text PRIMARY KEY, status text, charge text);
 CREATE TABLE invoices (id bigint GENERATED ALWAYS AS IDENTITY, tenant text, order_id text);
-CREATE TABLE processed_orders (id uuid PRIMARY KEY);
+CREATE TABLE processed_orders (id text PRIMARY KEY);
 GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO app";
 
 pub(crate) struct Fixture {

@@ -1,54 +1,5 @@
 //! Runs the guide's handlers under the restricted account, with one module for each page.
 
-mod keys {
-    use std::time::UNIX_EPOCH;
-
-    use idempotent_runtime::{Error, Outcome};
-    use serde_json::json;
-
-    use crate::fixture::Fixture;
-
-    include_page!("keys");
-
-    #[tokio::test]
-    async fn two_stripe_events_for_one_session_have_one_effect() {
-        let db = Fixture::new().await;
-        let mut event = json!({
-            "id": "evt_1",
-            "type": "checkout.session.completed",
-            "created": UNIX_EPOCH.elapsed().unwrap().as_secs(),
-            "data": { "object": { "id": "cs_1", "amount_total": 500 } },
-        });
-        assert_eq!(checkout_completed(&db.app, &event).await.unwrap(), Outcome::Processed(()));
-        event["id"] = json!("evt_2");
-        assert_eq!(checkout_completed(&db.app, &event).await.unwrap(), Outcome::Duplicate);
-
-        event["data"]["object"]["id"] = json!("cs_2");
-        event["created"] = json!("2020-01-01T00:00:00.000Z");
-        let error = checkout_completed(&db.app, &event).await.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::Expired { .. })), "{error}");
-
-        let error = checkout_completed(&db.app, &json!({})).await.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
-        assert_eq!(db.count("payments").await, 1);
-    }
-}
-
-mod errors {
-    use crate::fixture::Fixture;
-
-    include_page!("errors");
-
-    #[tokio::test]
-    async fn a_bad_message_is_dead_lettered_and_a_bad_deploy_is_retried() {
-        let db = Fixture::new().await;
-        assert_eq!(on_message(&db.app, "1", "500").await, "acknowledge");
-        assert_eq!(on_message(&db.app, "2", "five").await, "move to the dead-letter queue");
-        db.execute("DROP TABLE payments").await;
-        assert_eq!(on_message(&db.app, "3", "500").await, "redeliver after a backoff");
-    }
-}
-
 mod transactions {
     use crate::fixture::Fixture;
 
@@ -116,54 +67,6 @@ mod order {
             update_order(&db.app, &Order { id: "7".to_owned(), version, status: status.to_owned() }).await.unwrap();
         }
         assert_eq!(db.count("orders WHERE status = 'shipped'").await, 1);
-    }
-}
-
-mod http {
-    use idempotent_runtime::{Error, Outcome};
-
-    use crate::fixture::Fixture;
-
-    include_page!("http");
-
-    #[tokio::test]
-    async fn a_response_is_replayed_only_for_the_same_account_and_body() {
-        let db = Fixture::new().await;
-        let body = br#"{"cents": 500}"#;
-        assert_eq!(create_payment(&db.app, 1, Some("k"), body).await.unwrap(), Outcome::Processed(1));
-        assert_eq!(create_payment(&db.app, 1, Some("k"), body).await.unwrap(), Outcome::Replayed(1));
-        assert_eq!(create_payment(&db.app, 2, Some("k"), body).await.unwrap(), Outcome::Processed(2));
-
-        let error = create_payment(&db.app, 1, Some("k"), br#"{"cents": 900}"#).await.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
-    }
-}
-
-mod moving {
-    use idempotent_runtime::idempotent;
-
-    use crate::fixture::Fixture;
-
-    include_page!("moving");
-
-    #[idempotent(consumer = "shop.fulfil", key = "order-{id}", sender = "storefront", retention = "30d")]
-    async fn fulfil(_tx: &mut sqlx::PgTransaction<'_>, id: Uuid) -> sqlx::Result<()> {
-        Ok(())
-    }
-
-    #[tokio::test]
-    async fn backfilled_ids_are_duplicates_for_the_handler() {
-        let db = Fixture::new().await;
-        db.execute(
-            "INSERT INTO processed_orders SELECT lpad(to_hex(n), 32, '0')::uuid FROM generate_series(1, 1500) n",
-        )
-        .await;
-        backfill(&db.app).await.unwrap();
-        backfill(&db.app).await.unwrap();
-
-        assert_eq!(db.count("processed_messages").await, 1500);
-        assert!(fulfil(&db.app, Uuid::from_u128(1500)).await.unwrap().is_duplicate());
-        assert!(fulfil(&db.app, Uuid::from_u128(1501)).await.unwrap().is_processed());
     }
 }
 

@@ -7,10 +7,14 @@ macro_rules! include_page {
     };
 }
 
+mod errors;
 mod fixture;
 mod handlers;
+mod http;
+mod keys;
 mod links;
 mod markdown;
+mod moving;
 mod pgbouncer;
 mod readme;
 mod runbook;

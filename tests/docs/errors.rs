@@ -1,0 +1,30 @@
+//! The recipes of the errors page.
+
+use crate::fixture::Fixture;
+
+include_page!("errors");
+
+#[tokio::test]
+async fn a_bad_message_is_dead_lettered_and_a_bad_deploy_is_retried() {
+    let db = Fixture::new().await;
+    assert_eq!(on_message(&db.app, "1", "500").await, "acknowledge");
+    assert_eq!(on_message(&db.app, "2", "five").await, "move to the dead-letter queue");
+    db.execute("DROP TABLE payments").await;
+    assert_eq!(on_message(&db.app, "3", "500").await, "redeliver after a backoff");
+}
+
+fn check_stock(order: &str) -> io::Result<()> {
+    if order == "sold out" { Err(io::ErrorKind::NotFound.into()) } else { Ok(()) }
+}
+
+#[tokio::test]
+async fn a_wrapped_error_rolls_back_and_reaches_the_caller() {
+    let db = Fixture::new().await;
+    assert_eq!(on_order(&db.app, "sold out").await.unwrap_err().kind(), io::ErrorKind::NotFound);
+    assert_eq!(db.count("orders").await, 0);
+    assert_eq!(db.count("processed_messages").await, 0);
+
+    assert_eq!(on_order(&db.app, "7").await.unwrap(), Outcome::Processed(()));
+    assert_eq!(on_order(&db.app, "7").await.unwrap(), Outcome::Duplicate);
+    assert_eq!(Disposition::of(&on_order(&db.app, "").await.unwrap_err()), Disposition::DeadLetter);
+}

@@ -1,0 +1,89 @@
+//! The recipes of the keys page.
+
+use std::time::UNIX_EPOCH;
+
+use idempotent_runtime::{Claim, Error, Outcome, deliver};
+use serde_json::json;
+
+use crate::fixture::{Fixture, recipes};
+
+include_page!("keys");
+
+#[tokio::test]
+async fn two_stripe_events_for_one_session_have_one_effect() {
+    let db = Fixture::new().await;
+    let mut event = json!({
+        "id": "evt_1",
+        "type": "checkout.session.completed",
+        "created": UNIX_EPOCH.elapsed().unwrap().as_secs(),
+        "data": { "object": { "id": "cs_1", "amount_total": 500 } },
+    });
+    assert_eq!(checkout_completed(&db.app, &event).await.unwrap(), Outcome::Processed(()));
+    event["id"] = json!("evt_2");
+    assert_eq!(checkout_completed(&db.app, &event).await.unwrap(), Outcome::Duplicate);
+
+    event["data"]["object"]["id"] = json!("cs_2");
+    event["created"] = json!("2020-01-01T00:00:00.000Z");
+    let error = checkout_completed(&db.app, &event).await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::Expired { .. })), "{error}");
+
+    let error = checkout_completed(&db.app, &json!({})).await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+    assert_eq!(db.count("payments").await, 1);
+}
+
+#[tokio::test]
+async fn events_with_and_without_an_account_each_have_one_effect() {
+    let db = Fixture::new().await;
+    for account in [None, Some("acct_1"), Some("acct_2")] {
+        let event = Event { id: "evt_1".to_owned(), account: account.map(str::to_owned), cents: 500 };
+        assert_eq!(payment_succeeded(&db.app, &event).await.unwrap(), Outcome::Processed(()));
+        assert_eq!(payment_succeeded(&db.app, &event).await.unwrap(), Outcome::Duplicate);
+    }
+    assert_eq!(db.count("payments").await, 3);
+}
+
+#[idempotent(consumer = "reports.balances", key = "{offset}", sequence(entity = "{partition}", number = "offset"))]
+async fn project(tx: &mut PgTransaction<'_>, partition: i32, offset: i64, cents: i64) -> sqlx::Result<()> {
+    let add = "INSERT INTO accounts VALUES (1, $1) ON CONFLICT (id) DO UPDATE SET cents = accounts.cents + $1";
+    sqlx::query(add).bind(cents).execute(&mut **tx).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_reset_rebuilds_one_projection_and_leaves_other_consumers_alone() {
+    let [reset] = recipes("keys");
+    let db = Fixture::new().await;
+    let other = Claim::new("reports.other", 0).unwrap().sequence(0, 0);
+    deliver(&db.app, &other, async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
+    let read_stream = async |cents| {
+        for offset in [0, 1, 1, 2] {
+            project(&db.app, 0, offset, cents).await.unwrap();
+        }
+    };
+    read_stream(1).await;
+    read_stream(100).await;
+    assert_eq!(db.count("accounts WHERE cents = 3").await, 1);
+
+    sqlx::raw_sql(sqlx::AssertSqlSafe(reset)).execute(&db.app).await.unwrap();
+    read_stream(100).await;
+    assert_eq!(db.count("accounts WHERE cents = 300").await, 1);
+    assert_eq!(db.count("processed_messages WHERE consumer = 'reports.other'").await, 1);
+    assert_eq!(db.count("processed_messages_positions WHERE consumer = 'reports.other'").await, 1);
+}
+
+#[idempotent(key = "{pair}")]
+async fn keyed_by_pair(_tx: &mut PgTransaction<'_>, pair: (&str, i32)) -> sqlx::Result<()> {
+    Ok(())
+}
+
+/// The example in the documentation of `KeyPart`.
+#[tokio::test]
+async fn a_tuple_in_a_placeholder_is_escaped_twice() {
+    let db = Fixture::new().await;
+    keyed_by_pair(&db.app, ("a b", 1)).await.unwrap();
+    assert_eq!(db.count("processed_messages WHERE key = 'a%2520b:1'").await, 1);
+
+    let claim = Claim::new("direct", ("a b", 1)).unwrap();
+    deliver(&db.app, &claim, async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
+    assert_eq!(db.count("processed_messages WHERE key = 'a%20b:1'").await, 1);
+}

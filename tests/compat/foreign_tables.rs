@@ -55,7 +55,7 @@ async fn purge_deletes_nothing<DB: Engine>() {
     }
 }
 
-/// The renamed table keeps the names of its primary key, and of the index that `ed31c91` added to it.
+/// The renamed table keeps the names of its primary key, and of the index that format 2 added to it.
 async fn the_expiry_index_is_created_after_a_foreign_table_is_renamed<DB: Engine>() {
     let db = with_foreign_table::<DB>("processed_messages", UNRELATED).await;
     db.run("CREATE INDEX processed_messages_expires_at ON processed_messages (expires_at)").await;

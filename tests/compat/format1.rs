@@ -1,4 +1,4 @@
-//! Upgrading the data of `e586409`.
+//! Upgrading the data of format 1.
 
 use futures_util::future::{join_all, try_join_all};
 use idempotent_runtime::{Outcome, migrate, purge};
@@ -61,7 +61,7 @@ async fn many_instances_upgrade_at_once<DB: Engine>() {
     assert_fixture_is_effective(&db.pool).await;
 }
 
-/// `e586409` built its schema in five steps (six on MySQL). This undoes them, from the last to the second.
+/// Format 1 built its schema in five steps (six on MySQL). This undoes them, from the last to the second.
 async fn every_intermediate_schema_is_upgraded<DB: Engine>() {
     let mut undo = vec![
         "DROP TABLE processed_messages_janitor",
@@ -126,7 +126,7 @@ async fn old_instances_can_insert_claims_but_not_positions() {
     assert_eq!(plain(&mysql.pool, "old").await.unwrap(), Outcome::Duplicate);
 
     for error in [postgres.pool.execute(position).await.unwrap_err(), mysql.pool.execute(position).await.unwrap_err()] {
-        // `e586409` dead-letters these SQLSTATE classes.
+        // Format 1 dead-letters these SQLSTATE classes.
         let code = error.as_database_error().unwrap().code().unwrap();
         assert!(!["22", "23"].contains(&&code[..2]), "{error}");
     }

@@ -1,4 +1,4 @@
-//! The programs and the data of `ed31c91`.
+//! The programs and the data of format 2.
 
 use idempotent_runtime::{Claim, Outcome, deliver, migrate};
 use sqlx::Sqlite;
@@ -32,15 +32,15 @@ async fn stored_rows_stay_effective<DB: Engine>() {
     assert_fixture_is_effective(&pool).await;
 }
 
-/// This is what lets instances of `ed31c91` run beside new ones.
+/// This is what lets instances of format 2 run beside new ones.
 async fn new_tables_and_rows_equal_the_released_ones<DB: Engine>() {
     let (released, new) = (TestDb::<DB>::load("format2").await, TestDb::<DB>::empty().await);
     migrate(&new.pool).await.unwrap();
     assert_eq!(deliver_all(&new.pool).await.unwrap(), ["processed"; 17]);
     assert_eq!(new.run(DB::DESCRIBE).await, released.run(DB::DESCRIBE).await);
 
-    // `ed31c91` compares two fingerprints only if their first four bytes are equal. A newer scheme must change those
-    // bytes, or `ed31c91` would report a mismatch for a plain redelivery.
+    // Format 2 compares two fingerprints only if their first four bytes are equal. A newer scheme must change those
+    // bytes, or format 2 would report a mismatch for a plain redelivery.
     let sql = format!(
         "SELECT {} FROM processed_messages AS claim WHERE fingerprint IS NOT NULL ORDER BY claim.key;
          UPDATE processed_messages SET fingerprint = NULL",

@@ -20,8 +20,11 @@ macro_rules! test_on_all_databases {
 mod foreign_tables;
 mod format1;
 mod format2;
+mod format3;
 #[rustfmt::skip]
 mod frozen;
+#[rustfmt::skip]
+mod frozen3;
 mod harness;
 mod interruptions;
 mod log;

@@ -1,4 +1,4 @@
-//! Positions whose number `e586409` stored in nanoseconds.
+//! Positions whose number format 1 stored in nanoseconds.
 
 use idempotent_runtime::{Claim, Outcome, UnixMillis, deliver_each, join, position};
 

@@ -9,6 +9,8 @@ pub struct Database {
     url: String,
     /// Holds the SQLite file, which is deleted on drop.
     _directory: Option<TempDir>,
+    /// The PgBouncer that `url` points to, which stops on drop.
+    _pooler: Option<Box<Server>>,
 }
 
 impl Database {
@@ -17,12 +19,23 @@ impl Database {
     pub async fn sqlite() -> Self {
         let directory = tempfile::tempdir().expect("failed to create a temporary directory");
         let url = format!("sqlite://{}/test.sqlite?mode=rwc", directory.path().display());
-        Self { url, _directory: Some(directory) }
+        Self { url, _directory: Some(directory), _pooler: None }
     }
 
     /// Creates a database on the shared PostgreSQL server.
     pub async fn postgres() -> Self {
-        Server::postgres().await.database().await
+        let database = Server::postgres().await.database().await;
+        if !Self::is_pooled() {
+            return database;
+        }
+        let pooler = Server::pgbouncer_with(&database, 100).await;
+        Self { url: pooler.url().to_owned(), _directory: None, _pooler: Some(Box::new(pooler)) }
+    }
+
+    /// Returns whether [`postgres`](Self::postgres) connects through PgBouncer.
+    #[must_use]
+    pub fn is_pooled() -> bool {
+        std::env::var_os("IDEMPOTENT_TEST_PGBOUNCER").is_some()
     }
 
     /// Creates a database on the shared MariaDB server.
@@ -31,7 +44,7 @@ impl Database {
     }
 
     pub(crate) fn on_server(url: String) -> Self {
-        Self { url, _directory: None }
+        Self { url, _directory: None, _pooler: None }
     }
 
     /// Returns the connection URL.

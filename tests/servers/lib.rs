@@ -9,6 +9,8 @@
 //! | `IDEMPOTENT_TEST_POSTGRES` | `postgres://postgres:secret@127.0.0.1:5432/postgres` |
 //! | `IDEMPOTENT_TEST_MYSQL` | `mysql://root:secret@127.0.0.1:3306/mysql` |
 //!
+//! If `IDEMPOTENT_TEST_PGBOUNCER` is set, [`Database::postgres`] connects through PgBouncer in transaction mode.
+//!
 //! [`Proxy`] sits in front of a server, counts round trips and cuts connections. [`Service`] runs an example program.
 #![allow(clippy::missing_panics_doc, reason = "every function panics on failure, which fails the test")]
 
@@ -20,6 +22,7 @@ mod program;
 mod proxy;
 mod server;
 mod service;
+mod subscription;
 mod wait;
 
 pub use database::Database;
@@ -28,4 +31,5 @@ pub use port::free_port;
 pub use proxy::{Cut, Proxy};
 pub use server::Server;
 pub use service::Service;
+pub use subscription::Subscription;
 pub use wait::eventually;

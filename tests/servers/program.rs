@@ -68,7 +68,8 @@ ready() { mariadb-admin --no-defaults --protocol=tcp --host=127.0.0.1 --port="$p
 "#,
 };
 
-/// Uses the upstream database's URL with a different port.
+/// Uses the upstream database's URL with a different port. Round robin moves a client to another server connection for
+/// each transaction, which exposes any reliance on session state.
 pub(crate) const PGBOUNCER: Program = Program {
     package: "pgbouncer",
     account: "postgres",
@@ -88,8 +89,10 @@ unix_socket_dir =
 auth_type = md5
 auth_file = accounts
 pool_mode = transaction
-default_pool_size = 2
+server_round_robin = 1
+max_client_conn = 300
 ignore_startup_parameters = extra_float_digits
+$options
 END
     exec pgbouncer pgbouncer.ini
 }

@@ -79,12 +79,17 @@ impl Server {
 
     /// Starts PgBouncer in transaction mode, with at most two connections to `database`.
     pub async fn pgbouncer(database: &Database) -> Self {
+        Self::pgbouncer_with(database, 2).await
+    }
+
+    /// Like [`pgbouncer`](Self::pgbouncer), with another limit.
+    pub async fn pgbouncer_with(database: &Database, connections: u32) -> Self {
         let mut url = Url::parse(database.url()).expect("a URL");
-        // Before version 1.21, PgBouncer leaks named prepared statements between clients.
-        if env::var_os("IDEMPOTENT_TEST_NAMED_STATEMENTS").is_none() {
+        // Before version 1.21, PgBouncer leaks named prepared statements between clients. `tests/engines` has a newer one.
+        if !Database::is_pooled() {
             url.query_pairs_mut().append_pair("statement-cache-capacity", "0");
         }
-        Self::start(&PGBOUNCER, url).await
+        Self::start_with(&PGBOUNCER, url, &format!("default_pool_size = {connections}")).await
     }
 
     async fn find_or_start(variable: &str, program: &Program) -> Self {

@@ -19,8 +19,16 @@ use crate::log;
 
 test_on_all_databases!(the_upgrade_resumes_after_any_step, the_upgrade_can_be_cancelled_at_any_await);
 
+/// Makes DDL on PostgreSQL run until the table `finished` has a row.
+pub(crate) const SLOW_DDL: &str = "
+    CREATE TABLE finished ();
+    CREATE FUNCTION slow() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN
+        WHILE NOT EXISTS (TABLE finished) LOOP PERFORM pg_sleep(0.05); END LOOP;
+    END $$;
+    CREATE EVENT TRIGGER slow ON ddl_command_end EXECUTE FUNCTION slow()";
+
 /// Moves the clock past one probe interval.
-async fn skip_time() {
+pub(crate) async fn skip_time() {
     time::pause();
     time::advance(Duration::from_secs(21)).await;
     time::resume();
@@ -138,8 +146,13 @@ async fn no_request_hangs_on_a_dead_connection() {
             eventually("the request is lost", async || !proxy.is_waiting()).await;
             for _ in 0..10 {
                 if !task.is_finished() {
+                    log::start();
                     skip_time().await;
                     sleep(Duration::from_millis(50)).await;
+                    // Moving the clock during a probe would time it out.
+                    if ["CREATE TABLE", commit].contains(&request) {
+                        eventually("a probe ends", async || task.is_finished() || log::has_line(&["WARN"])).await;
+                    }
                 }
             }
             assert!(task.is_finished(), "{request} hangs");
@@ -154,13 +167,7 @@ async fn no_request_hangs_on_a_dead_connection() {
 #[tokio::test]
 async fn a_long_upgrade_outlasts_every_timeout() {
     let db = TestDb::<Postgres>::load("format1").await;
-    let slow_ddl = "
-        CREATE TABLE finished ();
-        CREATE FUNCTION slow() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN
-            WHILE NOT EXISTS (TABLE finished) LOOP PERFORM pg_sleep(0.05); END LOOP;
-        END $$;
-        CREATE EVENT TRIGGER slow ON ddl_command_end EXECUTE FUNCTION slow()";
-    db.run(slow_ddl).await;
+    db.run(SLOW_DDL).await;
     let pool = db.instance().await;
     Postgres::rows(&pool, "SET statement_timeout = '3s'").await;
 

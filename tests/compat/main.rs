@@ -17,6 +17,7 @@ macro_rules! test_on_all_databases {
     };
 }
 
+mod connection_limits;
 mod foreign_tables;
 mod format1;
 mod format2;

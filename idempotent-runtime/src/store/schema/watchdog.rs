@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use sqlx::{Connection as _, Pool};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::interface::Schema;
 
@@ -18,7 +18,19 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// One failed probe proves nothing: it may fall between two statements, or fail to connect.
 const MAX_FAILED_PROBES: u32 = 3;
 
-/// Awaits `work` for as long as the server reports `session` as active.
+/// Bounds a run of inconclusive probes, because a dead connection may itself keep the account at its connection limit.
+const UNCONFIRMED_TIMEOUT: Duration = Duration::from_hours(1);
+
+/// What a second connection learned about the migration's session.
+enum Probe {
+    Active,
+    /// The server is unreachable, or reports that the session is not working.
+    Failed(String),
+    /// The server is reachable but did not say, as at a connection limit or behind a pooler with no free connection.
+    Inconclusive(String),
+}
+
+/// Awaits `work`, and fails if the connection of `session` appears to be dead.
 pub(crate) async fn while_active<DB: Schema>(
     pool: &Pool<DB>,
     session: Option<String>,
@@ -27,31 +39,51 @@ pub(crate) async fn while_active<DB: Schema>(
     let (Some(session), Some(sql)) = (session, DB::ACTIVE_SESSIONS) else { return work.await };
     let mut work = pin!(work);
     let mut failed_probes = 0;
+    let mut last_confirmed = Instant::now();
     loop {
         if let Ok(result) = timeout(PROBE_INTERVAL, &mut work).await {
             return result;
         }
-        if failed_probes == MAX_FAILED_PROBES {
+        if failed_probes == MAX_FAILED_PROBES || last_confirmed.elapsed() > UNCONFIRMED_TIMEOUT {
             let message = "the database did not reply, and did not confirm that the migration is still running";
             return Err(io::Error::new(io::ErrorKind::TimedOut, message).into());
         }
-        match timeout(PROBE_TIMEOUT, active_sessions(pool, sql)).await {
-            Ok(Ok(sessions)) if sessions.contains(&session) => {
+        match probe(pool, sql, &session).await {
+            Probe::Active => {
                 tracing::info!(session, "the migration is still running");
                 failed_probes = 0;
+                last_confirmed = Instant::now();
             }
-            _ => {
-                tracing::warn!(session, "cannot confirm that the migration is still running");
+            Probe::Failed(reason) => {
+                tracing::warn!(session, reason, "cannot confirm that the migration is still running");
                 failed_probes += 1;
+            }
+            Probe::Inconclusive(reason) => {
+                tracing::warn!(
+                    session,
+                    reason,
+                    "cannot confirm that the migration is still running, but the server is up"
+                );
             }
         }
     }
 }
 
 /// Connects outside the pool, because the migration may hold the pool's only connection.
-async fn active_sessions<DB: Schema>(pool: &Pool<DB>, sql: &str) -> sqlx::Result<Vec<String>> {
-    let mut connection = DB::Connection::connect_with(&pool.connect_options()).await?;
-    let rows = DB::run_script(&mut connection, sql).await?;
-    connection.close().await?;
-    Ok(rows.concat())
+async fn probe<DB: Schema>(pool: &Pool<DB>, sql: &str, session: &str) -> Probe {
+    let deadline = Instant::now() + PROBE_TIMEOUT;
+    let mut connection = match timeout_at(deadline, DB::Connection::connect_with(&pool.connect_options())).await {
+        Ok(Ok(connection)) => connection,
+        Ok(Err(sqlx::Error::Database(refusal))) => return Probe::Inconclusive(refusal.to_string()),
+        Ok(Err(error)) => return Probe::Failed(error.to_string()),
+        Err(_) => return Probe::Failed("connecting timed out".to_owned()),
+    };
+    let sessions = timeout_at(deadline, DB::run_script(&mut connection, sql)).await;
+    let _ = timeout_at(deadline, connection.close()).await;
+    match sessions {
+        Ok(Ok(rows)) if rows.iter().flatten().any(|id| id == session) => Probe::Active,
+        Ok(Ok(_)) => Probe::Failed("the session is idle or has ended".to_owned()),
+        Ok(Err(error)) => Probe::Inconclusive(error.to_string()),
+        Err(_) => Probe::Inconclusive("the query timed out".to_owned()),
+    }
 }

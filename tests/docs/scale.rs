@@ -1,30 +1,106 @@
 //! The partition recipe.
 
 use idempotent_runtime::{Claim, Outcome, migrate, purge, replay};
+use servers::{Server, Subscription};
+use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 
 use crate::fixture::{Fixture, recipes};
+
+async fn deliver(pool: &PgPool, id: i64) -> Outcome<i64> {
+    let claim = Claim::new("partitions", id).unwrap();
+    replay(pool, &claim, async |_| Ok::<_, sqlx::Error>(id)).await.unwrap()
+}
+
+async fn migrated(database: &servers::Database) -> PgPool {
+    let pool = PgPool::connect(database.url()).await.unwrap();
+    migrate(&pool).await.unwrap();
+    pool
+}
+
+async fn texts(pool: &PgPool, sql: &'static str) -> Vec<String> {
+    sqlx::query_scalar(sql).fetch_all(pool).await.unwrap()
+}
 
 #[tokio::test]
 async fn partitioning_keeps_claims_and_grants() {
     let [partition] = recipes("scale");
     let db = Fixture::new().await;
-    let deliver = async |id: i64| {
-        let claim = Claim::new("partitions", id).unwrap();
-        replay(&db.app, &claim, async |_| Ok::<_, sqlx::Error>(id)).await.unwrap()
-    };
     for id in 0..50 {
-        deliver(id).await;
+        deliver(&db.app, id).await;
     }
 
     db.execute(&partition).await;
 
     assert_eq!(db.count("pg_partition_tree('processed_messages') WHERE isleaf").await, 16);
+    assert_eq!(db.count("pg_class WHERE relpersistence = 'u'").await, 0);
     migrate(&db.app).await.unwrap();
     for id in 0..50 {
-        assert_eq!(deliver(id).await, Outcome::Replayed(id));
+        assert_eq!(deliver(&db.app, id).await, Outcome::Replayed(id));
     }
-    assert_eq!(deliver(50).await, Outcome::Processed(50));
+    assert_eq!(deliver(&db.app, 50).await, Outcome::Processed(50));
     db.execute("UPDATE processed_messages SET expires_at = '2020-01-01' WHERE key::int < 10").await;
     assert_eq!(purge(&db.app).await.unwrap(), 10);
     assert_eq!(db.count("processed_messages").await, 41);
+}
+
+#[tokio::test]
+async fn subscribers_keep_receiving_claims() {
+    const CLAIMS: &str = "SELECT claim::text FROM processed_messages AS claim ORDER BY key";
+    let [partition] = recipes("scale");
+    let server = Server::own_postgres_with(Subscription::SERVER_OPTIONS).await;
+    for tables in [
+        "TABLE processed_messages, processed_messages_positions",
+        "TABLES IN SCHEMA public",
+        "ALL TABLES",
+        "ALL TABLES WITH (publish_via_partition_root)",
+    ] {
+        let (source, target) = (server.database().await, server.database().await);
+        let (primary, copy) = (migrated(&source).await, migrated(&target).await);
+        primary.execute(AssertSqlSafe(format!("CREATE PUBLICATION service FOR {tables}"))).await.unwrap();
+        let subscription = Subscription::create(&source, "service", &target).await;
+
+        for id in 0..40 {
+            if id == 20 {
+                primary.execute(AssertSqlSafe(&*partition)).await.unwrap();
+            }
+            deliver(&primary, id).await;
+        }
+        primary.execute("UPDATE processed_messages SET expires_at = '2020-01-01' WHERE key::int < 10").await.unwrap();
+        assert_eq!(purge(&primary).await.unwrap(), 10);
+
+        subscription.catch_up().await;
+        assert_eq!(texts(&copy, CLAIMS).await, texts(&primary, CLAIMS).await, "{tables}");
+        assert_eq!(deliver(&copy, 39).await, Outcome::Replayed(39));
+
+        let error = copy.execute(AssertSqlSafe(&*partition)).await.unwrap_err();
+        assert!(error.to_string().contains("before subscribing"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn publications_stay_the_same_or_the_recipe_stops() {
+    const PUBLISHED: &str = "SELECT published::text FROM pg_publication_tables AS published ORDER BY 1";
+    let [partition] = recipes("scale");
+    let db = Fixture::new().await;
+    let publish = r#"
+        CREATE PUBLICATION "one tenant's" FOR TABLE processed_messages (consumer, sender, key) WHERE (sender = 'a%');
+        CREATE TABLE events (day int) PARTITION BY LIST (day);
+        CREATE TABLE all_events PARTITION OF events DEFAULT;
+        CREATE PUBLICATION unrelated FOR TABLE events"#;
+    db.execute(publish).await;
+    let before = texts(&db.owner, PUBLISHED).await;
+
+    for (obstacle, advice) in [
+        ("ALTER PUBLICATION unrelated ADD TABLE processed_messages", "publish_via_partition_root"),
+        ("CREATE SCHEMA tenant; SET search_path = tenant, public", "search_path"),
+    ] {
+        let mut tx = db.owner.begin().await.unwrap();
+        tx.execute(obstacle).await.unwrap();
+        let error = tx.execute(AssertSqlSafe(&*partition)).await.unwrap_err();
+        assert!(error.to_string().contains(advice), "{error}");
+        tx.rollback().await.unwrap();
+    }
+
+    db.execute(&partition).await;
+    assert_eq!(texts(&db.owner, PUBLISHED).await, before);
 }

@@ -30,6 +30,9 @@ jobs:
           sudo DEBIAN_FRONTEND=noninteractive apt-get purge -y 'mysql-server*' 'mysql-client*'
           sudo rm -rf /var/lib/mysql
       - run: ./tests/run
+      - uses: mamba-org/setup-micromamba@v2
+      - name: Run the suite and a replica on MySQL 8.4
+        run: ./tests/engines mysql-8.4
 
   minimum-rust-version:
     runs-on: ubuntu-24.04

@@ -88,10 +88,24 @@ impl World {
 }
 
 /// Returns pool options that run `statement` on every new connection.
+///
+/// A client of PgBouncer has no session of its own, so there the setting also becomes the database's default.
 pub(crate) fn beginning_with(statement: &'static str) -> PoolOptions<Db> {
+    let sql = if servers::Database::is_pooled() {
+        format!(
+            "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE;
+             SELECT pg_advisory_xact_lock(0);
+             DO $$ BEGIN EXECUTE format('ALTER DATABASE %I %s', current_database(), $set${statement}$set$); END $$;
+             {statement};
+             COMMIT"
+        )
+    } else {
+        statement.to_owned()
+    };
     PoolOptions::new().max_connections(8).after_connect(
         move |connection: &mut <Db as sqlx::Database>::Connection, _| {
-            Box::pin(async move { connection.execute(statement).await.map(drop) })
+            let sql = AssertSqlSafe(sql.clone());
+            Box::pin(async move { connection.execute(sql).await.map(drop) })
         },
     )
 }

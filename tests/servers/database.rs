@@ -9,8 +9,8 @@ pub struct Database {
     url: String,
     /// Holds the SQLite file, which is deleted on drop.
     _directory: Option<TempDir>,
-    /// The PgBouncer that `url` points to, which stops on drop.
-    _pooler: Option<Box<Server>>,
+    /// The PgBouncer in front of `url`, which stops on drop.
+    pooler: Option<Box<Server>>,
 }
 
 impl Database {
@@ -19,7 +19,7 @@ impl Database {
     pub async fn sqlite() -> Self {
         let directory = tempfile::tempdir().expect("failed to create a temporary directory");
         let url = format!("sqlite://{}/test.sqlite?mode=rwc", directory.path().display());
-        Self { url, _directory: Some(directory), _pooler: None }
+        Self { url, _directory: Some(directory), pooler: None }
     }
 
     /// Creates a database on the shared PostgreSQL server.
@@ -29,7 +29,7 @@ impl Database {
             return database;
         }
         let pooler = Server::pgbouncer_with(&database, 100).await;
-        Self { url: pooler.url().to_owned(), _directory: None, _pooler: Some(Box::new(pooler)) }
+        Self { pooler: Some(Box::new(pooler)), ..database }
     }
 
     /// Returns whether [`postgres`](Self::postgres) connects through PgBouncer.
@@ -44,12 +44,18 @@ impl Database {
     }
 
     pub(crate) fn on_server(url: String) -> Self {
-        Self { url, _directory: None, _pooler: None }
+        Self { url, _directory: None, pooler: None }
     }
 
     /// Returns the connection URL.
     #[must_use]
     pub fn url(&self) -> &str {
+        self.pooler.as_deref().map_or(&self.url, Server::url)
+    }
+
+    /// Returns a connection URL that does not go through PgBouncer.
+    #[must_use]
+    pub fn direct_url(&self) -> &str {
         &self.url
     }
 }

@@ -84,7 +84,7 @@ impl Server {
 
     /// Like [`pgbouncer`](Self::pgbouncer), with another limit.
     pub async fn pgbouncer_with(database: &Database, connections: u32) -> Self {
-        let mut url = Url::parse(database.url()).expect("a URL");
+        let mut url = Url::parse(database.direct_url()).expect("a URL");
         // Before version 1.21, PgBouncer leaks named prepared statements between clients. `tests/engines` has a newer one.
         if !Database::is_pooled() {
             url.query_pairs_mut().append_pair("statement-cache-capacity", "0");

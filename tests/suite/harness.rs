@@ -35,7 +35,7 @@ impl World {
     pub(crate) async fn with(options: PoolOptions<Db>) -> Self {
         let database = crate::database().await;
         let pool = options.connect(database.url()).await.unwrap();
-        let observer = PoolOptions::new().max_connections(1).connect(database.url()).await.unwrap();
+        let observer = PoolOptions::new().max_connections(1).connect(database.direct_url()).await.unwrap();
         idempotent_runtime::migrate(&pool).await.unwrap();
         let citus = citus::DistributedDatabase::create(database.url()).await;
         let world = Self { pool, observer, database, _citus: citus };

@@ -46,6 +46,17 @@ impl PostgresFixture {
         connection
     }
 
+    /// Makes updates of `accounts` fail as if the disk were full, for the rows that match `condition`.
+    ///
+    /// `DROP TRIGGER outage ON accounts` ends that.
+    pub async fn fail_updates(&self, condition: &'static str) {
+        let sql = format!(
+            "CREATE FUNCTION outage() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END';
+             CREATE TRIGGER outage BEFORE UPDATE ON accounts FOR EACH ROW WHEN ({condition}) EXECUTE FUNCTION outage()"
+        );
+        self.pool.execute(AssertSqlSafe(sql)).await.expect("failed to create the trigger");
+    }
+
     /// Waits until a statement is stalled by [`block_writes`](Self::block_writes).
     pub async fn wait_for_blocked_write(&self) {
         self.wait_for("SELECT count(*) FROM pg_locks WHERE locktype = 'relation' AND NOT granted", 1).await;

@@ -14,6 +14,7 @@
 //! [`Proxy`] sits in front of a server, counts round trips and cuts connections. [`Service`] runs an example program.
 #![allow(clippy::missing_panics_doc, reason = "every function panics on failure, which fails the test")]
 
+mod broker;
 mod database;
 mod fixture;
 mod port;
@@ -25,6 +26,7 @@ mod service;
 mod subscription;
 mod wait;
 
+pub use broker::{ACCOUNT, Broker, BrokerTest, MISSING_ACCOUNT};
 pub use database::Database;
 pub use fixture::PostgresFixture;
 pub use port::free_port;

@@ -101,7 +101,8 @@ ready() { pg_isready --host=127.0.0.1 --port="$port"; }
 };
 
 /// Erlang distribution is off, because its `epmd` daemon would outlive the test. Debian's `rabbitmq-server` wrapper
-/// logs to `/var/log`, so this runs the wrapped script. `IDEMPOTENT_TEST_RABBITMQ_SERVER` selects another one.
+/// logs to `/var/log`, so this runs the wrapped script. `IDEMPOTENT_TEST_RABBITMQ_SERVER` selects another one, and
+/// `IDEMPOTENT_TEST_RABBITMQ_CONFIG` adds settings, such as `default_queue_type = quorum`.
 pub(crate) const RABBITMQ: Program = Program {
     package: "rabbitmq-server",
     account: "rabbitmq",
@@ -116,6 +117,7 @@ default_user = $user
 default_pass = $password
 log.console = true
 log.file = false
+$IDEMPOTENT_TEST_RABBITMQ_CONFIG
 END
     export HOME="$PWD" ERL_INETRC="$PWD/inetrc" RABBITMQ_ALLOW_INPUT=1 RABBITMQ_NODENAME=tests@localhost
     export RABBITMQ_CONFIG_FILE="$PWD/rabbitmq.conf" RABBITMQ_CONF_ENV_FILE=/dev/null

@@ -99,6 +99,16 @@ impl Service {
         assert!(status.success(), "the program did not shut down cleanly: {status}");
     }
 
+    /// Sends a signal while `lock` stalls a handler, releases the lock, and asserts that the process exits cleanly.
+    pub async fn shut_down_while_blocked<L>(&mut self, signal: &str, lock: L) {
+        let before = self.count("shutdown requested");
+        self.signal(signal).await;
+        self.wait_for("shutdown requested", before + 1).await;
+        drop(lock);
+        let status = self.wait().await;
+        assert!(status.success(), "the program did not shut down cleanly: {status}");
+    }
+
     /// Returns whether the process has started and not yet exited.
     pub fn is_running(&mut self) -> bool {
         self.child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)))

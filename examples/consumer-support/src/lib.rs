@@ -1,4 +1,4 @@
-//! The broker-independent parts of the `kafka`, `nats`, `sqs`, `rabbitmq` and `jobs` examples. Copy it along with them.
+//! The backoff, timeouts and graceful shutdown that the examples share. Copy it along with them.
 //!
 //! A consumer has to tell three kinds of failure apart:
 //!
@@ -11,13 +11,17 @@
 //! [`RetryPolicy`] handles the first two, and [`outage`] the third. At startup, an unreachable database is an error
 //! instead, because the likely cause is a wrong setting.
 
+mod batch;
 mod database;
 pub mod outage;
 mod retry;
 mod settings;
 mod shutdown;
+mod timeout;
 
+pub use batch::Batch;
 pub use database::open_database;
-pub use retry::{RetryPolicy, Verdict};
+pub use retry::{RetryPolicy, Verdict, is_reported_once};
 pub use settings::required_setting;
 pub use shutdown::{Interrupted, Shutdown, run_until_shutdown};
+pub use timeout::{load_timeout, with_database_timeout, with_timeout};

@@ -9,6 +9,7 @@ use backon::{ExponentialBuilder, Retryable as _};
 use idempotent_runtime::Error;
 
 use crate::shutdown::{Interrupted, Shutdown};
+use crate::timeout::with_database_timeout;
 
 const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(100))
@@ -48,6 +49,18 @@ where
         })
 }
 
+/// Repeats a database call until it succeeds. Each try has a timeout.
+///
+/// # Errors
+///
+/// Gives up at the first failure after a shutdown is requested.
+pub async fn retry_database<T, F>(shutdown: &Shutdown, mut call: impl FnMut() -> F) -> Result<T, Interrupted>
+where
+    F: Future<Output = sqlx::Result<T>>,
+{
+    retry(shutdown, "the database", || with_database_timeout(call())).await
+}
+
 /// Repeats a handler call until the database is available, and returns the message's own result.
 ///
 /// # Errors
@@ -57,12 +70,15 @@ pub async fn retry_message<T, F>(shutdown: &Shutdown, handler: impl Fn() -> F) -
 where
     F: Future<Output = sqlx::Result<T>>,
 {
-    retry(shutdown, "the database", || async { separate_outage(handler().await) }).await
+    let mut results = retry_batch(shutdown, || async { Ok(vec![handler().await]) }).await?;
+    let Some(Some(result)) = results.pop() else { unreachable!("`retry_batch` returns at least one result") };
+    Ok(result)
 }
 
-/// Repeats a batch handler call until the database is available, and returns one result for each message.
+/// Repeats a batch handler call until at least one message has a result of its own.
 ///
-/// Repeating the whole batch is safe: messages that had committed are skipped.
+/// A message that met an outage, or was held back by an earlier one, gets `None`. Settle the others, and call this
+/// again without them: running them again could [hide a dead letter](crate::is_reported_once).
 ///
 /// # Errors
 ///
@@ -70,18 +86,45 @@ where
 pub async fn retry_batch<T, F>(
     shutdown: &Shutdown,
     handler: impl Fn() -> F,
-) -> Result<Vec<sqlx::Result<T>>, Interrupted>
+) -> Result<Vec<Option<sqlx::Result<T>>>, Interrupted>
 where
     F: Future<Output = sqlx::Result<Vec<sqlx::Result<T>>>>,
 {
-    retry(shutdown, "the database", || async { handler().await?.into_iter().map(separate_outage).collect() }).await
+    let mut calls = 0_u64;
+    retry_database(shutdown, || {
+        calls += 1;
+        let is_repeat = calls > 1;
+        let must_wait = move |error: &sqlx::Error| match Error::find(error) {
+            Some(Error::PredecessorFailed { .. }) => true,
+            // A call that timed out or lost its connection holds its claims until the server notices.
+            Some(Error::InProgress { .. }) => is_repeat,
+            _ => is_outage(error),
+        };
+        let call = Box::pin(handler());
+        async move { own_results(call.await?, must_wait) }
+    })
+    .await
 }
 
-/// Moves an outage to the outer `Result`, and leaves the message's own error in the inner one.
-fn separate_outage<T>(result: sqlx::Result<T>) -> sqlx::Result<sqlx::Result<T>> {
-    match result {
-        Err(error) if is_outage(&error) => Err(error),
-        result => Ok(result),
+/// Replaces the errors of messages that must wait with `None`. If that leaves no result, returns the first of them.
+fn own_results<T>(
+    results: Vec<sqlx::Result<T>>,
+    must_wait: impl Fn(&sqlx::Error) -> bool,
+) -> sqlx::Result<Vec<Option<sqlx::Result<T>>>> {
+    let mut outage = None;
+    let mut own = Vec::new();
+    for result in results {
+        match result {
+            Err(error) if must_wait(&error) => {
+                outage.get_or_insert(error);
+                own.push(None);
+            }
+            result => own.push(Some(result)),
+        }
+    }
+    match outage {
+        Some(error) if own.iter().all(Option::is_none) => Err(error),
+        _ => Ok(own),
     }
 }
 
@@ -95,5 +138,28 @@ fn is_outage(error: &sqlx::Error) -> bool {
             error.code().is_some_and(|code| OUTAGE_CODES.iter().any(|prefix| code.starts_with(prefix)))
         }
         _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use idempotent_runtime::dead_letter;
+    use sqlx::Error::PoolTimedOut;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_batch_is_only_repeated_while_no_message_has_a_result() {
+        let replies = [
+            Err(PoolTimedOut),
+            Ok(vec![Err(PoolTimedOut), Err(PoolTimedOut), Err(PoolTimedOut)]),
+            Ok(vec![Err(dead_letter("reported once")), Err(PoolTimedOut), Ok("processed")]),
+            Ok(vec![Ok("duplicate"), Ok("processed"), Ok("duplicate")]),
+        ];
+        let replies = RefCell::new(replies.into_iter());
+        let results = retry_batch(&Shutdown::new(), || async { replies.borrow_mut().next().unwrap() }).await.unwrap();
+        assert!(matches!(results[..], [Some(Err(sqlx::Error::Decode(_))), None, Some(Ok("processed"))]), "{results:?}");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idempotent_runtime::Disposition;
+use idempotent_runtime::{Disposition, Error, dead_letter};
 
 use crate::settings::positive_setting;
 
@@ -50,6 +50,20 @@ impl RetryPolicy {
         self.first_delay.saturating_mul(factor).min(MAX_DELAY)
     }
 
+    /// Checks the attempt limit before a message runs. One that kills its process never gets a [`Verdict`].
+    ///
+    /// A queue also counts deliveries that an outage or a restart cut short, so `spare` more are allowed.
+    ///
+    /// # Errors
+    ///
+    /// Returns a dead letter if the message has used those up too.
+    pub fn check_deliveries(&self, deliveries: u32, spare: u32) -> sqlx::Result<()> {
+        if deliveries > self.max_attempts.saturating_add(spare) {
+            return Err(dead_letter(format!("delivered {deliveries} times; it may be crashing the process")));
+        }
+        Ok(())
+    }
+
     /// Decides what follows a failed attempt.
     #[must_use]
     pub fn verdict(&self, attempt: u32, error: &sqlx::Error) -> Verdict {
@@ -59,6 +73,14 @@ impl RetryPolicy {
             Verdict::RetryAfter(self.delay(attempt))
         }
     }
+}
+
+/// Returns whether a redelivery would hide this dead letter, by being skipped or by repeating its effect.
+///
+/// Such a message must be stored as a dead letter, and never handed back to the broker.
+#[must_use]
+pub fn is_reported_once(error: &sqlx::Error) -> bool {
+    matches!(Error::find(error), Some(Error::TransactionLost { claim_kept: true, .. } | Error::BatchInterrupted { .. }))
 }
 
 #[cfg(test)]

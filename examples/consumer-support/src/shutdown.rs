@@ -33,7 +33,7 @@ pub async fn run_until_shutdown(consumer: impl AsyncFnOnce(Shutdown) -> anyhow::
     let grace_period = tokio::spawn(async move {
         signal.await;
         trigger.cancel();
-        println!("shutdown requested");
+        eprintln!("shutdown requested: shutting down after the work in flight");
         tokio::time::sleep(GRACE_PERIOD).await;
     });
 
@@ -46,22 +46,19 @@ pub async fn run_until_shutdown(consumer: impl AsyncFnOnce(Shutdown) -> anyhow::
     }
 }
 
-#[cfg(unix)]
 fn stop_signal() -> io::Result<impl Future<Output = Option<()>>> {
-    use tokio::signal::unix::{SignalKind, signal};
+    #[cfg(unix)]
+    let (mut terminate, mut interrupt) = {
+        use tokio::signal::unix::{SignalKind, signal};
+        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?)
+    };
+    #[cfg(windows)]
+    let (mut terminate, mut interrupt) = (tokio::signal::windows::ctrl_shutdown()?, tokio::signal::windows::ctrl_c()?);
 
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
     Ok(async move {
         tokio::select! {
             received = terminate.recv() => received,
             received = interrupt.recv() => received,
         }
     })
-}
-
-#[cfg(windows)]
-fn stop_signal() -> io::Result<impl Future<Output = Option<()>>> {
-    let mut interrupt = tokio::signal::windows::ctrl_c()?;
-    Ok(async move { interrupt.recv().await })
 }

@@ -15,7 +15,7 @@ use std::env;
 
 use anyhow::Context as _;
 use apalis_postgres::PostgresStorage;
-use consumer_support::{RetryPolicy, open_database, run_until_shutdown};
+use consumer_support::{RetryPolicy, load_timeout, open_database, run_until_shutdown, with_database_timeout};
 
 use crate::worker::Worker;
 
@@ -32,9 +32,10 @@ async fn main() -> anyhow::Result<()> {
         return Ok(());
     }
     let policy = RetryPolicy::from_env(DEFAULT_MAX_ATTEMPTS)?;
+    load_timeout()?;
     let pool = open_database(handler::SCHEMA).await?;
     PostgresStorage::setup(&pool).await?;
 
-    queue::enqueue_invoices(&pool, &month, policy.max_attempts()).await?;
+    with_database_timeout(queue::enqueue_invoices(&pool, &month, policy.max_attempts())).await?;
     run_until_shutdown(async |shutdown| Worker { pool, policy, shutdown }.run().await).await
 }

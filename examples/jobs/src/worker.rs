@@ -8,16 +8,18 @@ use apalis::prelude::{
     WorkerBuilderExt as _, WorkerError,
 };
 use apalis_postgres::{Config, PostgresStorage};
-use consumer_support::{RetryPolicy, Shutdown, Verdict, outage};
+use consumer_support::{RetryPolicy, Shutdown, Verdict, outage, with_database_timeout};
 use idempotent_runtime::dead_letter;
 use sqlx::PgPool;
 
-use crate::handler::write;
+use crate::handler::{Invoice, write};
 use crate::queue::{QUEUE, postpone};
 
 /// Less than the pool's ten connections, so that one is always free for the heartbeat.
 const CONCURRENCY: usize = 8;
 const WAKE_INTERVAL: Duration = Duration::from_millis(500);
+/// apalis counts an attempt whenever a worker dies or loses the database, but then ignores the limit.
+const SPARE_DELIVERIES: u32 = 3;
 
 #[derive(Clone)]
 pub(crate) struct Worker {
@@ -64,15 +66,15 @@ impl Worker {
 /// Runs one job. An `AbortError` makes it a dead letter, and a `DeferredError` queues it again whatever its limit.
 async fn run_job(payload: Vec<u8>, id: TaskId, attempt: Attempt, worker: Data<Worker>) -> Result<(), BoxDynError> {
     let Worker { pool, policy, shutdown } = &*worker;
-    let result = match serde_json::from_slice(&payload) {
+    let attempt = attempt.current().try_into()?;
+    let result = match admit(&payload, attempt, policy) {
         Ok(invoice) => outage::retry_message(shutdown, || write(pool, &invoice)).await.map_err(DeferredError::new)?,
-        Err(error) => Err(dead_letter(error)),
+        Err(error) => Err(error),
     };
     let Err(error) = result else { return Ok(()) };
 
-    let attempt = attempt.current().try_into()?;
     if let Verdict::RetryAfter(delay) = policy.verdict(attempt, &error)
-        && postpone(pool, &id, attempt, delay).await.map_err(DeferredError::new)?
+        && with_database_timeout(postpone(pool, &id, attempt, delay)).await.map_err(DeferredError::new)?
     {
         eprintln!("{id}: retrying in {delay:?}: {error}");
         Err(error.into())
@@ -80,6 +82,12 @@ async fn run_job(payload: Vec<u8>, id: TaskId, attempt: Attempt, worker: Data<Wo
         eprintln!("{id}: dead letter: {error}");
         Err(AbortError::new(error).into())
     }
+}
+
+/// Parses a job, unless it has been started too often.
+fn admit(payload: &[u8], attempt: u32, policy: &RetryPolicy) -> sqlx::Result<Invoice> {
+    policy.check_deliveries(attempt, SPARE_DELIVERIES)?;
+    serde_json::from_slice(payload).map_err(dead_letter)
 }
 
 /// Leaves parsing to [`run_job`]. With the default JSON codec, one malformed job would stop the worker.

@@ -93,10 +93,7 @@ async fn an_outage_causes_no_dead_letters_and_shutdown_finishes_running_jobs() {
     let lock = database.block_writes("invoices").await;
     enqueue(&database, &invoice("last")).await;
     database.wait_for_blocked_write().await;
-    worker.signal("INT").await;
-    worker.wait_for("shutdown requested", 1).await;
-    drop(lock);
-    assert!(worker.wait().await.success());
+    worker.shut_down_while_blocked("INT", lock).await;
     assert_eq!(database.number(DONE).await, 151);
     assert_eq!(counts(&database, &worker).await, "151 messages, 0 failing, 0 kills, 151 effects");
 }
@@ -120,10 +117,29 @@ async fn the_worker_wakes_up_after_an_empty_fetch_that_outlasts_its_heartbeat() 
 
 #[tokio::test]
 async fn an_invalid_setting_is_named_in_the_error() {
-    for (name, value) in [("MAX_ATTEMPTS", "0"), ("MAX_ATTEMPTS", ""), ("RETRY_DELAY_MS", "1s")] {
+    for (name, value) in [("MAX_ATTEMPTS", "0"), ("MAX_ATTEMPTS", ""), ("RETRY_DELAY_MS", "1s"), ("TIMEOUT_MS", "-1")] {
         let mut worker = Service::new(env!("CARGO_BIN_EXE_jobs")).arg("2026-10").env(name, value);
         worker.start();
         assert!(!worker.wait().await.success());
         assert_eq!(worker.count(&format!("{name} must be a positive integer")), 1);
     }
+}
+
+#[tokio::test]
+async fn a_job_that_keeps_killing_its_worker_becomes_a_dead_letter() {
+    let database = PostgresFixture::start().await;
+    let mut worker = start_worker(&database, "1").await;
+    database.wait_for(DONE, 100).await;
+    let _lock = database.block_writes("invoices").await;
+    enqueue(&database, &invoice("fatal")).await;
+    for _ in 0..4 {
+        database.wait_for_blocked_write().await;
+        worker.kill().await;
+        database.execute("SELECT pg_terminate_backend(pid, 60000) FROM pg_locks WHERE relation = 'invoices'::regclass AND NOT granted").await;
+        database.execute("UPDATE apalis.workers SET last_seen = now() - interval '1 minute'").await;
+        worker.start_until(READY).await;
+    }
+    database.wait_for(DEAD_LETTERS, 1).await;
+    assert_eq!(worker.count("it may be crashing the process"), 1);
+    assert_eq!(counts(&database, &worker).await, "501 messages, 1 failing, 4 kills, 100 effects");
 }

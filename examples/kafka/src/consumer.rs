@@ -1,21 +1,26 @@
 //! Reads records in batches, and retries or dead-letters the ones that fail.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
+use std::thread;
 use std::time::Duration;
 
-use consumer_support::{Interrupted, RetryPolicy, Shutdown, Verdict, outage};
+use consumer_support::{Interrupted, RetryPolicy, Shutdown, is_reported_once, outage};
 use futures_util::StreamExt as _;
-use idempotent_runtime::Error;
-use rdkafka::consumer::{Consumer as _, StreamConsumer};
+use rdkafka::consumer::Consumer as _;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::{ClientConfig, Message as _};
 use sqlx::PgPool;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 
-use crate::handler::{Record, grant_credits, store_dead_letter};
-use crate::offsets::StoredOffsets;
+use crate::handler::{Record, TOPIC, grant_credits, insert_dead_letter, store_dead_letter};
+use crate::offsets::{self, Client, StoredOffsets};
+use crate::out_of_range;
+use crate::plan::Plan;
 
-const TOPIC: &str = "credits";
 const BATCH_SIZE: usize = 64;
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Consumer {
     pub(crate) pool: PgPool,
@@ -24,37 +29,73 @@ pub(crate) struct Consumer {
 }
 
 impl Consumer {
-    /// Consumes until shutdown. Dropping the client then leaves the group, which hands over the partitions.
+    /// Consumes until shutdown.
     pub(crate) async fn run(&self, brokers: &str) -> anyhow::Result<()> {
-        let client: StreamConsumer<_> = ClientConfig::new()
+        while !self.shutdown.is_cancelled() {
+            let client = self.subscribe(brokers)?;
+            let result = self.consume(&client).await;
+            close(client).await;
+            result?;
+        }
+        Ok(())
+    }
+
+    fn subscribe(&self, brokers: &str) -> anyhow::Result<Client> {
+        let client: Client = ClientConfig::new()
             .set("bootstrap.servers", brokers)
             .set("group.id", "billing")
-            .set("enable.auto.commit", "false") // The offsets are in the database.
+            .set("enable.auto.offset.store", "false") // The group's offsets only cover finished records.
+            .set("enable.partition.eof", "true")
             .set("auto.offset.reset", "error") // The default would silently skip to the end of the partition.
             .set("session.timeout.ms", "6000") // How long a killed process keeps its partitions.
             .create_with_context(StoredOffsets { pool: self.pool.clone(), shutdown: self.shutdown.clone() })?;
         client.subscribe(&[TOPIC])?;
         println!("waiting for records in `{TOPIC}`");
+        Ok(client)
+    }
 
+    /// Returns on shutdown, or when a position has been repaired and needs a new subscription.
+    async fn consume(&self, client: &Client) -> anyhow::Result<()> {
         // `ready_chunks` takes what has already arrived, so a lone record does not wait for a full batch.
         let mut batches = pin!(client.stream().ready_chunks(BATCH_SIZE).take_until(self.shutdown.cancelled()));
         while let Some(batch) = batches.next().await {
             let mut records = Vec::new();
+            let mut at_end = BTreeSet::new();
             for received in batch {
                 match received {
                     Ok(message) => records.push(Record {
                         partition: message.partition(),
                         offset: message.offset(),
-                        payload: message.payload().unwrap_or_default().to_vec(),
+                        payload: message.payload().map(<[u8]>::to_vec),
                         failed_attempts: 0,
                     }),
+                    Err(KafkaError::PartitionEOF(partition)) => {
+                        at_end.insert(partition);
+                    }
+                    Err(KafkaError::MessageConsumption(Code::AutoOffsetReset)) => {
+                        self.finish(client, records).await?;
+                        return out_of_range::resolve(client).await;
+                    }
                     Err(error) => check_recoverable(error)?,
                 }
             }
             // Finish the batch before reading on. A failed record would be stale once a later one had committed.
-            while !records.is_empty() {
-                records = self.attempt(records).await?;
+            self.finish(client, records).await?;
+            for partition in at_end {
+                offsets::catch_up(client, partition).await?;
             }
+        }
+        Ok(())
+    }
+
+    /// Returns once every record is applied or dead-lettered.
+    async fn finish(&self, client: &Client, mut records: Vec<Record>) -> Result<(), Interrupted> {
+        let last_offsets: BTreeMap<_, _> = records.iter().map(|record| (record.partition, record.offset)).collect();
+        while !records.is_empty() {
+            records = self.attempt(records).await?;
+        }
+        for (partition, offset) in last_offsets {
+            offsets::report_progress(client, partition, offset);
         }
         Ok(())
     }
@@ -62,39 +103,39 @@ impl Consumer {
     /// Tries each record once. Returns those that need another attempt, after waiting out their backoff.
     async fn attempt(&self, records: Vec<Record>) -> Result<Vec<Record>, Interrupted> {
         let results = outage::retry_batch(&self.shutdown, || grant_credits(&self.pool, &records)).await?;
+        let mut plan = Plan::default();
+        for (record, result) in records.into_iter().zip(results) {
+            plan.add(record, result, &self.policy);
+        }
 
-        let mut remaining = Vec::new();
-        let mut backoff = Duration::ZERO;
-        for (mut record, result) in records.into_iter().zip(results) {
-            let Record { partition, offset, .. } = record;
-            match result {
-                Ok(outcome) => println!("{partition}/{offset}: {}", outcome.as_str()),
-                // It did not run, because an earlier record of its partition failed.
-                Err(error) if matches!(Error::find(&error), Some(Error::PredecessorFailed { .. })) => {
-                    remaining.push(record);
-                }
-                Err(error) => {
-                    record.failed_attempts += 1;
-                    match self.policy.verdict(record.failed_attempts, &error) {
-                        Verdict::RetryAfter(delay) => {
-                            println!("{partition}/{offset}: retrying in {delay:?}: {error}");
-                            backoff = backoff.max(delay);
-                            remaining.push(record);
-                        }
-                        Verdict::DeadLetter => {
-                            println!("{partition}/{offset}: dead letter: {error}");
-                            let store = || store_dead_letter(&self.pool, &record, &error);
-                            outage::retry(&self.shutdown, "the database", store).await?;
-                        }
-                    }
-                }
+        for (record, error) in &plan.dead_letters {
+            if is_reported_once(error) {
+                // The position may have passed this record already, and `store_dead_letter` would then skip it.
+                outage::retry_database(&self.shutdown, || insert_dead_letter(&self.pool, record, error)).await?;
+            } else {
+                outage::retry_database(&self.shutdown, || store_dead_letter(&self.pool, record, error)).await?;
             }
         }
-
-        if !backoff.is_zero() {
-            self.shutdown.run_until_cancelled(tokio::time::sleep(backoff)).await.ok_or(Interrupted)?;
+        if !plan.backoff.is_zero() {
+            self.shutdown.run_until_cancelled(tokio::time::sleep(plan.backoff)).await.ok_or(Interrupted)?;
         }
-        Ok(remaining)
+        Ok(plan.remaining)
+    }
+}
+
+/// Commits the group's offsets and leaves the group, which hands over the partitions.
+///
+/// Dropping the client does both, but blocks for as long as the brokers are down. A plain thread cannot delay the exit.
+async fn close(client: Client) {
+    let (sender, closed) = oneshot::channel();
+    let runtime = Handle::current();
+    thread::spawn(move || {
+        let _runtime = runtime.enter(); // For the rebalance callback.
+        drop(client);
+        sender.send(())
+    });
+    if tokio::time::timeout(CLOSE_TIMEOUT, closed).await.is_err() {
+        eprintln!("timed out leaving the group; the positions are safe in the database");
     }
 }
 
@@ -119,11 +160,6 @@ fn check_recoverable(error: KafkaError) -> anyhow::Result<()> {
             eprintln!("Kafka is unavailable: {error}");
             Ok(())
         }
-        KafkaError::MessageConsumption(Code::AutoOffsetReset) => anyhow::bail!(
-            "a stored offset is out of range: unread records or transaction markers have expired, or the topic was \
-             recreated. To resume at the oldest record, delete the partition's row in `processed_messages_positions` \
-             and archive its rows from `dead_letters`"
-        ),
         error => Err(error.into()),
     }
 }

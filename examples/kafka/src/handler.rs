@@ -1,7 +1,7 @@
 //! Writes a record to the database, either as a credit or as a dead letter.
 
 use idempotent_runtime::{Claim, Outcome, dead_letter, deliver, idempotent};
-use sqlx::{PgPool, PgTransaction};
+use sqlx::{PgExecutor, PgPool, PgTransaction};
 
 pub(crate) const SCHEMA: &str = r#"
     CREATE TABLE IF NOT EXISTS accounts (name text PRIMARY KEY, cents bigint NOT NULL);
@@ -12,6 +12,8 @@ pub(crate) const SCHEMA: &str = r#"
         error     text,
         PRIMARY KEY (partition, "offset")
     )"#;
+
+pub(crate) const TOPIC: &str = "credits";
 
 /// Must match `consumer` in the attribute below.
 pub(crate) const CONSUMER: &str = "billing.credits";
@@ -24,7 +26,8 @@ pub(crate) fn entity(partition: i32) -> String {
 pub(crate) struct Record {
     pub(crate) partition: i32,
     pub(crate) offset: i64,
-    pub(crate) payload: Vec<u8>,
+    /// `None` for a tombstone.
+    pub(crate) payload: Option<Vec<u8>>,
     pub(crate) failed_attempts: u32,
 }
 
@@ -36,15 +39,18 @@ struct CreditGranted {
 
 /// Adds a credit to its account.
 ///
-/// The offset identifies the record. If the producer can publish an event twice, also give the event's id as `key`.
+/// The offset identifies the record. If the producer can publish an event twice, call a second handler from here,
+/// with `join` and the event's id as its `key`.
 #[idempotent(
     consumer = "billing.credits",
     sequence(entity = "credits/{record.partition}", number = "record.offset"),
     batch(name = "grant_credits", over = "record")
 )]
 pub(crate) async fn grant_credit(tx: &mut PgTransaction<'_>, record: &Record) -> sqlx::Result<()> {
+    // A tombstone tells Kafka to compact a key away. It does not take back a credit.
+    let Some(payload) = &record.payload else { return Ok(()) };
     // Parsing here keeps a malformed record in order: the position cannot pass it until it is dead-lettered.
-    let event: CreditGranted = serde_json::from_slice(&record.payload).map_err(dead_letter)?;
+    let event: CreditGranted = serde_json::from_slice(payload).map_err(dead_letter)?;
     sqlx::query("INSERT INTO accounts VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET cents = accounts.cents + $2")
         .bind(event.account)
         .bind(event.cents)
@@ -62,15 +68,21 @@ pub(crate) async fn store_dead_letter(
     error: &sqlx::Error,
 ) -> sqlx::Result<Outcome<()>> {
     let claim = Claim::in_sequence(CONSUMER, entity(record.partition), record.offset)?;
-    deliver(pool, &claim, async |tx| {
-        sqlx::query("INSERT INTO dead_letters VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING")
-            .bind(record.partition)
-            .bind(record.offset)
-            .bind(&record.payload)
-            .bind(error.to_string().replace('\0', "\\0")) // PostgreSQL text cannot contain NUL.
-            .execute(&mut **tx)
-            .await?;
-        Ok(())
-    })
-    .await
+    deliver(pool, &claim, async |tx| insert_dead_letter(&mut **tx, record, error).await).await
+}
+
+/// Stores a dead letter, and leaves the position as it is.
+pub(crate) async fn insert_dead_letter(
+    executor: impl PgExecutor<'_>,
+    record: &Record,
+    error: &sqlx::Error,
+) -> sqlx::Result<()> {
+    sqlx::query("INSERT INTO dead_letters VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING")
+        .bind(record.partition)
+        .bind(record.offset)
+        .bind(&record.payload)
+        .bind(error.to_string().replace('\0', "\\0")) // PostgreSQL text cannot contain NUL.
+        .execute(executor)
+        .await?;
+    Ok(())
 }

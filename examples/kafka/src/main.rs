@@ -5,13 +5,17 @@
 //! ```
 //!
 //! Run up to one process for each partition. `MAX_ATTEMPTS` and `RETRY_DELAY_MS` tune the retries. Records that cannot
-//! be applied go to the `dead_letters` table; to redrive one, publish its payload again.
+//! be applied go to the `dead_letters` table; to redrive one, publish its payload again. Tombstones have no effect.
+//!
+//! The group's offsets in Kafka follow the database, for lag monitors. Resetting them does nothing.
 
 mod consumer;
 mod handler;
 mod offsets;
+mod out_of_range;
+mod plan;
 
-use consumer_support::{RetryPolicy, open_database, required_setting, run_until_shutdown};
+use consumer_support::{RetryPolicy, load_timeout, open_database, required_setting, run_until_shutdown};
 
 use crate::consumer::Consumer;
 
@@ -23,6 +27,7 @@ const DEFAULT_MAX_ATTEMPTS: u32 = 8;
 async fn main() -> anyhow::Result<()> {
     let brokers = required_setting("KAFKA_BROKERS", "localhost:9092")?;
     let policy = RetryPolicy::from_env(DEFAULT_MAX_ATTEMPTS)?;
+    load_timeout()?;
     let pool = open_database(handler::SCHEMA).await?;
     run_until_shutdown(async |shutdown| Consumer { pool, policy, shutdown }.run(&brokers).await).await
 }

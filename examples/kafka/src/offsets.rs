@@ -1,14 +1,18 @@
-//! Resumes each assigned partition from the position stored in the database.
+//! Keeps the client's offsets in step with the positions in the database.
 
 use consumer_support::{Shutdown, outage};
-use rdkafka::consumer::{BaseConsumer, ConsumerContext, Rebalance};
+use idempotent_runtime::{Claim, deliver};
+use rdkafka::consumer::{BaseConsumer, Consumer as _, ConsumerContext, Rebalance, StreamConsumer};
 use rdkafka::{ClientContext, Offset};
 use sqlx::PgPool;
 use tokio::runtime::Handle;
 use tokio::task::block_in_place;
 
-use crate::handler::{CONSUMER, entity};
+use crate::handler::{CONSUMER, TOPIC, entity};
 
+pub(crate) type Client = StreamConsumer<StoredOffsets>;
+
+/// Resumes each assigned partition from its position.
 pub(crate) struct StoredOffsets {
     pub(crate) pool: PgPool,
     pub(crate) shutdown: Shutdown,
@@ -21,26 +25,57 @@ impl ConsumerContext for StoredOffsets {
         let Rebalance::Assign(assignments) = rebalance else { return };
         for mut assignment in assignments.elements() {
             let partition = assignment.partition();
-            let lookup = outage::retry(&self.shutdown, "the database", || next_offset(&self.pool, partition));
+            let lookup = outage::retry_database(&self.shutdown, || next_offset(&self.pool, partition));
             // The callback is not async. The lookup only fails on shutdown, when nothing more is read.
-            let Ok(offset) = block_in_place(|| Handle::current().block_on(lookup)) else { return };
+            let Ok(next) = block_in_place(|| Handle::current().block_on(lookup)) else { return };
+            // Not offset 0, which may have expired.
+            let offset = next.map_or(Offset::Beginning, Offset::Offset);
             println!("partition {partition} resumes at {offset:?}");
             assignment.set_offset(offset).expect("stored offsets are not negative");
         }
     }
 }
 
-async fn next_offset(pool: &PgPool, partition: i32) -> sqlx::Result<Offset> {
-    let Some(last) = idempotent_runtime::position(pool, CONSUMER, "", &entity(partition)).await? else {
-        // Not offset 0, which may have expired.
-        return Ok(Offset::Beginning);
-    };
+/// Reports that a partition is done up to and including `offset`. The client commits that to the group periodically.
+pub(crate) fn report_progress(client: &Client, partition: i32, offset: i64) {
+    // This fails if the partition has been revoked. Its new owner reports it then.
+    let _ = client.store_offset(TOPIC, partition, offset);
+}
+
+/// Advances a partition's position to the client's. Every record that the client has returned must be finished.
+///
+/// Transaction markers and aborted records have offsets, but the client does not return them. If the position stayed
+/// before them, their expiry would look like lost records.
+pub(crate) async fn catch_up(client: &Client, partition: i32) -> anyhow::Result<()> {
+    let StoredOffsets { pool, shutdown } = &**client.context();
+    let mut position = outage::retry_database(shutdown, || last_offset(pool, partition)).await?;
+    let read = client.position()?.find_partition(TOPIC, partition).map(|element| element.offset());
+    if let Some(Offset::Offset(next)) = read
+        && position < Some(next - 1)
+    {
+        let claim = Claim::in_sequence(CONSUMER, entity(partition), next - 1)?;
+        outage::retry_database(shutdown, || deliver(pool, &claim, async |_| Ok(()))).await?;
+        position = Some(next - 1);
+    }
+    if let Some(offset) = position {
+        report_progress(client, partition, offset);
+    }
+    Ok(())
+}
+
+async fn last_offset(pool: &PgPool, partition: i32) -> sqlx::Result<Option<i64>> {
+    idempotent_runtime::position(pool, CONSUMER, "", &entity(partition)).await
+}
+
+/// Returns the offset at which a partition resumes, or `None` if it has never been read.
+pub(crate) async fn next_offset(pool: &PgPool, partition: i32) -> sqlx::Result<Option<i64>> {
+    let Some(last) = last_offset(pool, partition).await? else { return Ok(None) };
     // A record that is already in `dead_letters` is done, even if it was put there without advancing the position.
     let mut next = last + 1;
     while is_dead_letter(pool, partition, next).await? {
         next += 1;
     }
-    Ok(Offset::Offset(next))
+    Ok(Some(next))
 }
 
 async fn is_dead_letter(pool: &PgPool, partition: i32, offset: i64) -> sqlx::Result<bool> {

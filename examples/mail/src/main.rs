@@ -8,13 +8,20 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use axum::{Json, Router, extract::State, http::StatusCode, routing::post};
-use graphile_worker::{IntoTaskHandlerResult, TaskHandler, WorkerContext, WorkerOptions};
+use graphile_worker::{
+    IntoTaskHandlerResult, JobRecovery, JobRecoveryResult, LocalQueueConfig, TaskHandler, WorkerContext, WorkerOptions,
+};
 use idempotent_runtime::{Disposition, idempotent};
 use lettre::{Address, AsyncSmtpTransport, AsyncTransport as _, Message, Tokio1Executor};
 use serde::{Deserialize, Serialize};
 use sqlx::{PgPool, PgTransaction};
+use tokio::time::timeout;
 
 type Mailer = AsyncSmtpTransport<Tokio1Executor>;
+
+/// Limits each call to the relay or the database. lettre's own timeout covers only connecting.
+const TIMEOUT: Duration = Duration::from_secs(10);
+const CONCURRENT_MAILS: usize = 8;
 
 #[derive(Deserialize)]
 struct Paid {
@@ -50,13 +57,18 @@ impl TaskHandler for SendReceipt {
             .to(self.to.into())
             .subject("Your receipt")
             .body(format!("We received {} cents.", self.cents))?;
-        context.get_ext::<Mailer>().context("no mailer")?.send(mail).await?;
+        let mailer = context.get_ext::<Mailer>().context("no mailer")?;
+        timeout(TIMEOUT, mailer.send(mail)).await.context("the SMTP relay timed out")??;
         anyhow::Ok(())
     }
 }
 
 async fn webhook(State(pool): State<PgPool>, Json(event): Json<Paid>) -> StatusCode {
-    match record_payment(&pool, &event).await {
+    let Ok(result) = timeout(TIMEOUT, record_payment(&pool, &event)).await else {
+        eprintln!("the database timed out");
+        return StatusCode::SERVICE_UNAVAILABLE;
+    };
+    match result {
         Ok(_) => StatusCode::OK,
         Err(error) if Disposition::of(&error) == Disposition::Retry => StatusCode::SERVICE_UNAVAILABLE,
         Err(_) => StatusCode::BAD_REQUEST,
@@ -77,7 +89,10 @@ async fn main() -> anyhow::Result<()> {
         .pg_pool(pool.clone())
         .add_extension(mailer)
         .define_job::<SendReceipt>()
+        .concurrency(CONCURRENT_MAILS)
+        .local_queue(LocalQueueConfig::default().with_size(CONCURRENT_MAILS)) // drains a backlog without pausing
         .heartbeat_interval(Duration::from_secs(30)) // enables recovery of a killed worker's jobs
+        .on(JobRecovery, |_| async { JobRecoveryResult::FailWithBackoff }) // counts a crash as an attempt
         .init() // creates the queue's schema
         .await?;
 

@@ -36,9 +36,8 @@ fn receive(mut stream: &TcpStream, mails: &mpsc::Sender<String>) -> io::Result<(
     Ok(())
 }
 
-#[tokio::test]
-async fn each_committed_payment_gets_one_mail() {
-    let relay = TcpListener::bind("127.0.0.1:0").unwrap();
+/// Returns the program, its address and its database.
+async fn start(relay: &TcpListener) -> (Service, String, PgPool) {
     let database = Database::postgres().await;
     let address = format!("127.0.0.1:{}", free_port());
     let mut service = Service::new(env!("CARGO_BIN_EXE_mail"))
@@ -46,6 +45,65 @@ async fn each_committed_payment_gets_one_mail() {
         .env("LISTEN", &address)
         .env("SMTP_PORT", relay.local_addr().unwrap().port().to_string());
     service.start_until("listening").await;
+    (service, address, PgPool::connect(database.url()).await.unwrap())
+}
+
+async fn enqueue(pool: &PgPool, mails: i32, max_attempts: i16) {
+    let add_jobs = "
+        SELECT graphile_worker.add_job(
+            'send_receipt', json_build_object('to', 'ada@example.com', 'cents', cents), max_attempts => $2
+        )
+        FROM generate_series(1, $1) cents";
+    sqlx::query(add_jobs).bind(mails).bind(max_attempts).execute(pool).await.unwrap();
+}
+
+async fn wait_until(pool: &PgPool, sql: &'static str) {
+    eventually(sql, async || sqlx::query_scalar(sql).fetch_one(pool).await.unwrap()).await;
+}
+
+#[tokio::test]
+async fn stalled_connections_time_out_and_the_backlog_drains() {
+    let relay = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (mut service, _, pool) = start(&relay).await;
+    // With no notifications, eight jobs for each poll would not finish before the test gives up.
+    service.kill().await;
+    enqueue(&pool, 1000, 25).await;
+    service.start_until("listening").await;
+
+    let (sender, mails) = mpsc::channel();
+    thread::spawn(move || {
+        // Every slot stalls: half before the greeting, and half after it.
+        let stalled: Vec<_> = relay.incoming().flatten().take(8).collect();
+        for mut stream in &stalled[4..] {
+            stream.write_all(b"220 ready\r\n").unwrap();
+        }
+        for stream in relay.incoming().flatten() {
+            let sender = sender.clone();
+            thread::spawn(move || receive(&stream, &sender));
+        }
+    });
+    service.wait_for("the SMTP relay timed out", 8).await;
+    wait_until(&pool, "SELECT count(*) = 0 FROM graphile_worker.jobs").await;
+    assert_eq!(mails.try_iter().count(), 1000);
+}
+
+#[tokio::test]
+async fn a_crash_counts_as_an_attempt() {
+    let relay = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (mut service, _, pool) = start(&relay).await;
+    enqueue(&pool, 1, 1).await;
+    wait_until(&pool, "SELECT locked_at IS NOT NULL FROM graphile_worker.jobs").await;
+    service.kill().await;
+    pool.execute("UPDATE graphile_worker._private_workers SET last_heartbeat_at = '2000-01-01'").await.unwrap();
+    service.start_until("listening").await;
+    wait_until(&pool, "SELECT locked_at IS NULL FROM graphile_worker.jobs").await;
+    assert_eq!(pool.fetch_all(guide_block("sql")).await.unwrap().len(), 1, "the job is not a dead letter");
+}
+
+#[tokio::test]
+async fn each_committed_payment_gets_one_mail() {
+    let relay = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (mut service, address, pool) = start(&relay).await;
 
     let (sender, mails) = mpsc::channel();
     let relay_is_up = Arc::new(AtomicBool::new(false));
@@ -56,7 +114,6 @@ async fn each_committed_payment_gets_one_mail() {
         }
     });
 
-    let pool = PgPool::connect(database.url()).await.unwrap();
     let count = async |sql: &'static str| sqlx::query_scalar::<_, i64>(sql).fetch_one(&pool).await.unwrap();
     let post = async |id: &str, cents: i64| {
         let client = reqwest::Client::builder().no_proxy().build().unwrap();

@@ -5,19 +5,21 @@ use std::time::Duration;
 
 use async_nats::jetstream::{AckKind, Message};
 use async_nats::{Client, Error};
-use consumer_support::{Interrupted, RetryPolicy, Shutdown, Verdict, outage};
+use consumer_support::{Batch, Interrupted, RetryPolicy, Shutdown, Verdict, is_reported_once, outage, with_timeout};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use idempotent_runtime::{Outcome, dead_letter};
 use sqlx::PgPool;
 
-use crate::handler::grant_credits;
-use crate::stream::{CREDITS, declare, publish_dead_letter};
+use crate::handler::{CreditGranted, grant_credits};
+use crate::stream::{CREDITS, attempt, declare, publish_dead_letter};
 
 const BATCH_SIZE: usize = 64;
 /// Missed heartbeats reveal a pull request that the server has lost.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
+/// Generous, because during an outage the server redelivers a message to every process that is still pulling.
+const SPARE_DELIVERIES: u32 = 100;
 
 pub(crate) struct Consumer {
     pub(crate) client: Client,
@@ -34,8 +36,9 @@ impl Consumer {
     }
 
     async fn consume(&self) -> Result<(), Error> {
-        let consumer = declare(&self.client).await?;
-        let messages = consumer.stream().max_messages_per_batch(BATCH_SIZE).heartbeat(HEARTBEAT).messages().await?;
+        let consumer = with_timeout(declare(&self.client)).await??;
+        let pull = consumer.stream().max_messages_per_batch(BATCH_SIZE).heartbeat(HEARTBEAT);
+        let messages = with_timeout(pull.messages()).await??;
         println!("waiting for messages in `{CREDITS}`");
 
         // `ready_chunks` takes what has already arrived, so a lone message does not wait for a full batch.
@@ -55,52 +58,68 @@ impl Consumer {
     }
 
     async fn process(&self, messages: Vec<Message>) -> Result<(), Interrupted> {
-        let mut events = Vec::new();
-        let mut parsed = Vec::new();
-        let mut malformed = Vec::new();
+        let mut batch = Batch::default();
+        let mut rejected = Vec::new();
         for message in messages {
-            match serde_json::from_slice(&message.payload) {
-                Ok(event) => {
-                    events.push(event);
-                    parsed.push(message);
-                }
-                Err(error) => malformed.push((message, Err(dead_letter(error)))),
+            match self.admit(&message) {
+                Ok(event) => batch.push(message, event),
+                Err(error) => rejected.push((message, Err(error))),
             }
         }
+        self.settle_all(rejected).await;
 
         // No further messages are pulled while this waits for the database.
-        let results = outage::retry_batch(&self.shutdown, || grant_credits(&self.pool, &events)).await?;
-
-        let finished = parsed.into_iter().zip(results).chain(malformed);
-        for settled in join_all(finished.map(|(message, result)| self.settle(message, result))).await {
-            if let Err(error) = settled {
-                eprintln!("failed to settle a message, so it will be delivered again: {error}");
-            }
+        while !batch.messages().is_empty() {
+            let results = outage::retry_batch(&self.shutdown, || grant_credits(&self.pool, batch.events())).await?;
+            self.settle_all(batch.take_finished(results)).await;
         }
         Ok(())
     }
 
+    /// Parses a message, unless it has been delivered too often.
+    fn admit(&self, message: &Message) -> sqlx::Result<CreditGranted> {
+        self.policy.check_deliveries(attempt(message), SPARE_DELIVERIES)?;
+        serde_json::from_slice(&message.payload).map_err(dead_letter)
+    }
+
+    async fn settle_all(&self, finished: Vec<(Message, sqlx::Result<Outcome<i64>>)>) {
+        for settled in join_all(finished.into_iter().map(|(message, result)| self.settle(message, result))).await {
+            if let Err(error) = settled {
+                eprintln!("failed to settle a message, so it will be delivered again: {error}");
+            }
+        }
+    }
+
     /// Acknowledges, retries or dead-letters a message.
     async fn settle(&self, message: Message, result: sqlx::Result<Outcome<i64>>) -> Result<(), Error> {
-        let attempt = u32::try_from(message.info()?.delivered)?;
+        let attempt = attempt(&message);
         let kind = if attempt > 1 { "redelivery" } else { "delivery" };
-        match result {
+        let reply = match result {
             Ok(outcome) => {
                 println!("{kind}: {}", outcome.as_str());
                 // If this acknowledgement is lost, the message comes back as a duplicate.
-                message.ack().await
+                AckKind::Ack
             }
             Err(error) => match self.policy.verdict(attempt, &error) {
                 Verdict::RetryAfter(delay) => {
                     println!("{kind}: retrying in {delay:?}: {error}");
-                    message.ack_with(AckKind::Nak(Some(delay))).await
+                    AckKind::Nak(Some(delay))
                 }
                 Verdict::DeadLetter => {
                     println!("{kind}: dead letter: {error}");
-                    publish_dead_letter(&self.client, &message, &error).await?;
-                    message.ack().await
+                    self.dead_letter(&message, &error).await?;
+                    AckKind::Ack
                 }
             },
+        };
+        with_timeout(message.ack_with(reply)).await?
+    }
+
+    async fn dead_letter(&self, message: &Message, error: &sqlx::Error) -> Result<(), Error> {
+        let publish = || async { with_timeout(publish_dead_letter(&self.client, message, error)).await? };
+        if is_reported_once(error) {
+            return Ok(outage::retry(&self.shutdown, "NATS", publish).await?);
         }
+        publish().await
     }
 }

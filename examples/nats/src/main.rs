@@ -15,7 +15,7 @@ mod handler;
 mod stream;
 
 use anyhow::Context as _;
-use consumer_support::{RetryPolicy, open_database, required_setting, run_until_shutdown};
+use consumer_support::{RetryPolicy, load_timeout, open_database, required_setting, run_until_shutdown, with_timeout};
 
 use crate::consumer::Consumer;
 
@@ -26,7 +26,9 @@ const DEFAULT_MAX_ATTEMPTS: u32 = 25;
 async fn main() -> anyhow::Result<()> {
     let url = required_setting("NATS_URL", "nats://localhost:4222")?;
     let policy = RetryPolicy::from_env(DEFAULT_MAX_ATTEMPTS)?;
+    load_timeout()?;
     let pool = open_database(handler::SCHEMA).await?;
-    let client = async_nats::connect(url).await.context("cannot connect to NATS_URL")?;
+    let client = with_timeout(async_nats::connect(url)).await.context("NATS_URL does not answer")?;
+    let client = client.context("cannot connect to NATS_URL")?;
     run_until_shutdown(async |shutdown| Consumer { client, pool, policy, shutdown }.run().await).await
 }

@@ -44,6 +44,11 @@ pub(crate) async fn declare(client: &Client) -> Result<PullConsumer, async_nats:
     Ok(stream.create_consumer(consumer).await?)
 }
 
+/// Returns which attempt this delivery is, starting at 1.
+pub(crate) fn attempt(message: &Message) -> u32 {
+    message.info().ok().and_then(|info| info.delivered.try_into().ok()).unwrap_or(1)
+}
+
 /// Copies a message to the dead-letter subject, and waits until the stream has stored it.
 pub(crate) async fn publish_dead_letter(
     client: &Client,

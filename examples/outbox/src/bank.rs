@@ -6,11 +6,10 @@ use std::time::Duration;
 use anyhow::Context as _;
 use async_nats::jetstream;
 use async_nats::jetstream::stream::{self, RetentionPolicy, Stream};
+use consumer_support::{load_timeout, with_database_timeout, with_timeout};
 use graphile_worker::WorkerContext;
 use sqlx::PgPool;
 use sqlx::postgres::PgPoolOptions;
-
-use crate::queue;
 
 pub(crate) const BANKS: [&str; 2] = ["north", "south"];
 
@@ -30,15 +29,17 @@ impl Bank {
         let database_url =
             env::var("DATABASE_URL").context("set DATABASE_URL, as in postgres://user:password@localhost/north")?;
         let nats_url = env::var("NATS_URL").context("set NATS_URL, as in nats://localhost:4222")?;
-        let max_attempts = queue::max_attempts()?;
+        let max_attempts = job_queue::max_attempts()?;
+        load_timeout()?;
 
         let options = PgPoolOptions::new().max_connections(20).acquire_timeout(Duration::from_secs(8));
         let pool = options.connect(&database_url).await.context("cannot connect to the database")?;
         idempotent_runtime::migrate(&pool).await?;
-        queue::migrate(&pool).await?;
-        sqlx::raw_sql(include_str!("schema.sql")).execute(&pool).await?;
+        job_queue::migrate(&pool).await?;
+        with_database_timeout(sqlx::raw_sql(include_str!("schema.sql")).execute(&pool)).await?;
 
-        let jetstream = jetstream::new(async_nats::connect(nats_url).await.context("cannot connect to NATS")?);
+        let client = with_timeout(async_nats::connect(nats_url)).await.context("NATS does not answer")?;
+        let jetstream = jetstream::new(client.context("cannot connect to NATS")?);
         Ok(Self { name, max_attempts, pool, jetstream })
     }
 
@@ -55,13 +56,13 @@ impl Bank {
             retention: RetentionPolicy::WorkQueue,
             ..stream::Config::default()
         };
-        Ok(self.jetstream.get_or_create_stream(config).await?)
+        Ok(with_timeout(self.jetstream.get_or_create_stream(config)).await??)
     }
 
     /// Publishes a message, and waits until the stream has stored it.
     pub(crate) async fn publish(&self, subject: String, payload: Vec<u8>) -> anyhow::Result<()> {
-        let acknowledgement = self.jetstream.publish(subject, payload.into()).await?;
-        acknowledgement.await?;
+        let acknowledgement = with_timeout(self.jetstream.publish(subject, payload.into())).await??;
+        with_timeout(acknowledgement.into_future()).await??;
         Ok(())
     }
 }

@@ -7,21 +7,24 @@ use std::time::Duration;
 
 use async_nats::jetstream::consumer::{PullConsumer, pull};
 use async_nats::jetstream::{AckKind, Message};
-use backon::{ExponentialBuilder, Retryable as _};
+use consumer_support::{Shutdown, outage, with_database_timeout, with_timeout};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use graphile_worker::{IntoTaskHandlerResult, TaskHandler, WorkerContext};
 use idempotent_runtime::Disposition;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use sqlx::types::Json;
-use tokio_util::sync::CancellationToken;
 
 use crate::bank::Bank;
-use crate::{dead_letters, handlers, queue};
+use crate::{dead_letters, handlers};
 
 /// How many messages are processed at once.
 const CONCURRENCY: usize = 10;
 
-/// The longest pause before trying an unavailable server again.
+/// Missed heartbeats reveal a pull request that the server has lost.
+const HEARTBEAT: Duration = Duration::from_secs(5);
+
+/// How long a message waits in JetStream while the database is unavailable.
 const OUTAGE_DELAY: Duration = Duration::from_secs(5);
 
 /// Creates the bank's durable consumer, unless it exists.
@@ -32,13 +35,15 @@ pub(crate) async fn create(bank: &Bank) -> anyhow::Result<PullConsumer> {
         ack_wait: Duration::from_secs(10),
         ..pull::Config::default()
     };
-    Ok(bank.stream().await?.create_consumer(config).await?)
+    Ok(with_timeout(bank.stream().await?.create_consumer(config)).await??)
 }
 
 /// Processes messages until shutdown, then finishes those in progress.
-pub(crate) async fn run(bank: &Bank, shutdown: &CancellationToken) -> anyhow::Result<()> {
+pub(crate) async fn run(bank: &Bank, shutdown: &Shutdown) -> anyhow::Result<()> {
     let subscribe = || async {
-        let messages = create(bank).await?.stream().max_messages_per_batch(CONCURRENCY).messages().await?;
+        let consumer = create(bank).await?;
+        let pull = consumer.stream().max_messages_per_batch(CONCURRENCY).heartbeat(HEARTBEAT);
+        let messages = with_timeout(pull.messages()).await??;
         messages
             .take_until(shutdown.cancelled())
             .map_err(anyhow::Error::from)
@@ -47,42 +52,54 @@ pub(crate) async fn run(bank: &Bank, shutdown: &CancellationToken) -> anyhow::Re
         anyhow::ensure!(shutdown.is_cancelled(), "the subscription ended");
         Ok(())
     };
-    subscribe
-        .retry(ExponentialBuilder::new().with_max_delay(OUTAGE_DELAY).with_jitter().without_max_times())
-        .when(|_| !shutdown.is_cancelled())
-        .notify(|error, delay| tracing::warn!(%error, ?delay, "resubscribing to NATS"))
-        .await
+    Ok(outage::retry(shutdown, "NATS", subscribe).await?)
 }
 
 async fn process_and_acknowledge(bank: &Bank, message: Message) -> anyhow::Result<()> {
-    let acknowledgement = match first_attempt(bank, &message.subject, &message.payload).await {
-        Ok(()) => message.double_ack().await,
+    let acknowledgement = match first_attempt(bank, &message).await {
+        Ok(()) => with_timeout(message.double_ack()).await?,
         // The message could not be stored anywhere else. That is an outage, so it does not count as an attempt.
         Err(error) => {
             tracing::warn!(%error, "returning the message to JetStream");
-            message.ack_with(AckKind::Nak(Some(OUTAGE_DELAY))).await
+            with_timeout(message.ack_with(AckKind::Nak(Some(OUTAGE_DELAY)))).await?
         }
     };
     acknowledgement.map_err(anyhow::Error::from_boxed)
 }
 
 /// Processes a message. On `Ok`, it has been committed, dead-lettered or queued for a retry.
-async fn first_attempt(bank: &Bank, subject: &str, payload: &[u8]) -> anyhow::Result<()> {
+async fn first_attempt(bank: &Bank, message: &Message) -> anyhow::Result<()> {
+    let (subject, payload) = (&message.subject, &message.payload);
+    // The last delivery may have killed the process. JetStream would repeat that forever, but the queue has a limit.
+    let deliveries = message.info().map_err(anyhow::Error::from_boxed)?.delivered;
+    if deliveries > 1
+        && let Some(json) = as_json(payload)
+    {
+        return enqueue_retry(bank, subject, json).await;
+    }
+
     let Err(error) = process(bank, subject, payload).await else { return Ok(()) };
     if is_permanent(&error) || bank.max_attempts == 1 {
         return dead_letters::publish(bank, subject, payload, &error).await;
     }
+    enqueue_retry(bank, subject, str::from_utf8(payload)?).await
+}
+
+fn as_json(payload: &[u8]) -> Option<&str> {
+    str::from_utf8(payload).ok().filter(|text| serde_json::from_str::<IgnoredAny>(text).is_ok())
+}
+
+async fn enqueue_retry(bank: &Bank, subject: &str, payload: &str) -> anyhow::Result<()> {
     // Priority 1 runs after the default of 0, so that retries do not delay outgoing deposits.
-    sqlx::query(
+    let enqueue = sqlx::query(
         "SELECT graphile_worker.add_job(
              $1, $2::json, max_attempts => $3, run_at => now() + interval '1 second', priority => 1
          )",
     )
     .bind(RetryMessage::IDENTIFIER)
-    .bind(Json(RetryMessage { subject: subject.to_owned(), payload: str::from_utf8(payload)?.to_owned() }))
-    .bind(bank.max_attempts - 1)
-    .execute(&bank.pool)
-    .await?;
+    .bind(Json(RetryMessage { subject: subject.to_owned(), payload: payload.to_owned() }))
+    .bind((bank.max_attempts - 1).max(1));
+    with_database_timeout(enqueue.execute(&bank.pool)).await?;
     Ok(())
 }
 
@@ -98,7 +115,7 @@ impl TaskHandler for RetryMessage {
     async fn run(self, context: WorkerContext) -> impl IntoTaskHandlerResult {
         let bank = Bank::of(&context);
         let result = match process(bank, &self.subject, self.payload.as_bytes()).await {
-            Err(error) if is_permanent(&error) || queue::is_last_attempt(&context) => {
+            Err(error) if is_permanent(&error) || job_queue::is_last_attempt(&context) => {
                 dead_letters::publish(bank, &self.subject, self.payload.as_bytes(), &error).await
             }
             result => result,
@@ -109,7 +126,7 @@ impl TaskHandler for RetryMessage {
 }
 
 async fn process(bank: &Bank, subject: &str, payload: &[u8]) -> anyhow::Result<()> {
-    let result = handlers::dispatch(bank, subject, payload).await;
+    let result = with_database_timeout(handlers::dispatch(bank, subject, payload)).await;
     match &result {
         Ok(outcome) => println!("{}: {}", subject.escape_debug(), outcome.as_str()),
         Err(error) => println!("{}: {:?}", subject.escape_debug(), error.to_string()),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use async_nats::jetstream::consumer::pull;
+use consumer_support::with_timeout;
 use futures_util::TryStreamExt as _;
 
 use crate::bank::Bank;
@@ -23,19 +24,19 @@ pub(crate) async fn redrive(bank: &Bank) -> anyhow::Result<u64> {
         ..pull::Config::default()
     };
     let stream = bank.stream().await?;
-    let consumer = stream.create_consumer(config).await?;
+    let consumer = with_timeout(stream.create_consumer(config)).await??;
 
     // Counted up front, so that messages that fail again are left for the next redrive.
     let info = consumer.cached_info();
     let count = info.num_pending + u64::try_from(info.num_ack_pending)?;
-    let mut messages = consumer.messages().await?;
+    let mut messages = with_timeout(consumer.messages()).await??;
     for _ in 0..count {
         let next = tokio::time::timeout(Duration::from_mins(1), messages.try_next()).await;
         let message = next.context("timed out waiting for a dead letter")??.context("the subscription ended")?;
         bank.publish(message.subject.trim_start_matches("dead.").to_owned(), message.payload.to_vec()).await?;
-        message.double_ack().await.map_err(anyhow::Error::from_boxed)?;
+        with_timeout(message.double_ack()).await?.map_err(anyhow::Error::from_boxed)?;
     }
     // A work queue allows one consumer per subject, so this one would block tools that inspect dead letters.
-    stream.delete_consumer(&name).await?;
+    with_timeout(stream.delete_consumer(&name)).await??;
     Ok(count)
 }

@@ -14,7 +14,8 @@
 //! failure. That setting needs NATS 2.10 or later. To try the example on an older server, use `nats-server -js`.
 //!
 //! Failures are tried `MAX_ATTEMPTS` times (default: 12). After that, an incoming message moves to `dead.{subject}`,
-//! as an invalid one does immediately, and an outgoing deposit stays in the `outbox` table. To retry both kinds, run
+//! as an invalid one does immediately, and an outgoing deposit stays in the `outbox` table. A message that keeps
+//! killing the process stays in `graphile_worker.jobs`. To retry all of them, run
 //! `cargo run -p outbox -- redrive` with the same settings.
 
 mod bank;
@@ -22,12 +23,11 @@ mod consumer;
 mod dead_letters;
 mod handlers;
 mod outbox;
-mod queue;
-mod shutdown;
 
 use std::env;
 use std::time::Duration;
 
+use consumer_support::run_until_shutdown;
 use graphile_worker::{Cron, TaskHandler as _, WorkerOptions};
 
 use crate::bank::Bank;
@@ -37,7 +37,7 @@ use crate::outbox::{PublishDeposit, SweepOutbox};
 const USAGE: &str = "Usage: outbox [redrive]
 
 Runs one of two banks. With `redrive`, queues its dead letters again and exits.
-Settings: BANK, DATABASE_URL, NATS_URL, MAX_ATTEMPTS";
+Settings: BANK, DATABASE_URL, NATS_URL, MAX_ATTEMPTS, TIMEOUT_MS";
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
@@ -65,16 +65,18 @@ async fn serve(bank: &Bank) -> anyhow::Result<()> {
             .define_job::<SweepOutbox>()
             .with_cron(Cron::every_minute::<SweepOutbox>())
     };
-    let shutdown = shutdown::on_signal()?;
-    println!("{} is open", bank.name);
-    let (consumer, worker) =
-        tokio::join!(consumer::run(bank, &shutdown), queue::run(&bank.pool, &shutdown, define_jobs));
-    consumer.and(worker)
+    run_until_shutdown(async |shutdown| {
+        println!("{} is open", bank.name);
+        let (consumer, worker) =
+            tokio::join!(consumer::run(bank, &shutdown), job_queue::run(&bank.pool, &shutdown, define_jobs));
+        worker.and(consumer)
+    })
+    .await
 }
 
 async fn redrive(bank: &Bank) -> anyhow::Result<()> {
     let messages = dead_letters::redrive(bank).await?;
-    let jobs = queue::redrive(&bank.pool, &[PublishDeposit::IDENTIFIER, RetryMessage::IDENTIFIER]).await?;
+    let jobs = job_queue::redrive(&bank.pool, &[PublishDeposit::IDENTIFIER, RetryMessage::IDENTIFIER]).await?;
     println!("redrove {messages} messages and {jobs} jobs");
     Ok(())
 }

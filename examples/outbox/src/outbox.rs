@@ -1,5 +1,6 @@
 //! Publishes deposits after the transaction that created them has committed.
 
+use consumer_support::with_database_timeout;
 use graphile_worker::{IntoTaskHandlerResult, TaskHandler, WorkerContext};
 use serde::{Deserialize, Serialize};
 use sqlx::PgTransaction;
@@ -40,16 +41,15 @@ impl TaskHandler for PublishDeposit {
 
     async fn run(self, context: WorkerContext) -> impl IntoTaskHandlerResult {
         let bank = Bank::of(&context);
-        let row: Option<(String, i64)> = sqlx::query_as("SELECT recipient, cents FROM outbox WHERE id = $1::uuid")
-            .bind(&self.id)
-            .fetch_optional(&bank.pool)
-            .await?;
+        let select = sqlx::query_as("SELECT recipient, cents FROM outbox WHERE id = $1::uuid").bind(&self.id);
+        let row: Option<(String, i64)> = with_database_timeout(select.fetch_optional(&bank.pool)).await?;
         let Some((recipient, cents)) = row else { return Ok(()) };
 
         let deposit = Deposit { id: self.id, cents };
         bank.publish(format!("{recipient}.deposit"), serde_json::to_vec(&deposit)?).await?;
         // If the process dies here, the deposit is published again with the same id, and the recipient skips it.
-        sqlx::query("DELETE FROM outbox WHERE id = $1::uuid").bind(&deposit.id).execute(&bank.pool).await?;
+        let delete = sqlx::query("DELETE FROM outbox WHERE id = $1::uuid").bind(&deposit.id);
+        with_database_timeout(delete.execute(&bank.pool)).await?;
         anyhow::Ok(())
     }
 }
@@ -57,7 +57,7 @@ impl TaskHandler for PublishDeposit {
 /// Adds a job for each row that has none, such as rows written by a version without the queue.
 pub(crate) async fn enqueue_missing_jobs(bank: &Bank) -> sqlx::Result<()> {
     // `unsafe_dedupe` keeps a job that was added concurrently, and does not take an advisory lock for each row.
-    sqlx::query(
+    let enqueue = sqlx::query(
         "SELECT graphile_worker.add_job(
              $1, json_build_object('id', id),
              max_attempts => $2, job_key => id::text, job_key_mode => 'unsafe_dedupe'
@@ -67,9 +67,8 @@ pub(crate) async fn enqueue_missing_jobs(bank: &Bank) -> sqlx::Result<()> {
          ORDER BY id",
     )
     .bind(PublishDeposit::IDENTIFIER)
-    .bind(bank.max_attempts)
-    .execute(&bank.pool)
-    .await?;
+    .bind(bank.max_attempts);
+    with_database_timeout(enqueue.execute(&bank.pool)).await?;
     Ok(())
 }
 

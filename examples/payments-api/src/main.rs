@@ -17,13 +17,13 @@
 mod payments;
 mod problem;
 mod routes;
-mod shutdown;
 mod stored_response;
 
 use std::env;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use consumer_support::{load_timeout, run_until_shutdown, with_database_timeout};
 use sqlx::postgres::PgPoolOptions;
 use tokio::net::TcpListener;
 
@@ -31,17 +31,20 @@ use tokio::net::TcpListener;
 async fn main() -> anyhow::Result<()> {
     let url = env::var("DATABASE_URL").context("set DATABASE_URL, as in postgres://user:password@localhost/app")?;
     let address = env::var("LISTEN").unwrap_or_else(|_| "127.0.0.1:3000".to_owned());
+    load_timeout()?;
 
     // During a database outage, answer 503 before the client gives up.
     let options = PgPoolOptions::new().acquire_timeout(Duration::from_secs(8));
     let pool = options.connect(&url).await.context("cannot connect to the database")?;
     idempotent_runtime::migrate(&pool).await?;
-    sqlx::raw_sql(include_str!("schema.sql")).execute(&pool).await?;
+    with_database_timeout(sqlx::raw_sql(include_str!("schema.sql")).execute(&pool)).await?;
     tokio::spawn(idempotent_runtime::purge_every(pool.clone(), Duration::from_hours(1)));
 
-    let shutdown = shutdown::on_signal()?;
     let listener = TcpListener::bind(&address).await.with_context(|| format!("cannot listen on {address}"))?;
-    println!("listening on {}", listener.local_addr()?);
-    axum::serve(listener, routes::router(pool)).with_graceful_shutdown(shutdown.cancelled_owned()).await?;
-    Ok(())
+    run_until_shutdown(async |shutdown| {
+        println!("listening on {}", listener.local_addr()?);
+        axum::serve(listener, routes::router(pool)).with_graceful_shutdown(shutdown.cancelled_owned()).await?;
+        Ok(())
+    })
+    .await
 }

@@ -5,6 +5,7 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Json, Router, routing};
+use consumer_support::with_database_timeout;
 use idempotent_runtime::{Outcome, idempotent};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -52,7 +53,7 @@ async fn post_payment(
     let Json(body) = Json::from_bytes(json.get().as_bytes())?;
     let request = Request { account, key: idempotency_key(&headers)?, method, uri, body };
 
-    match respond(&pool, &request, &payment).await? {
+    match with_database_timeout(respond(&pool, &request, &payment)).await? {
         Outcome::Processed(response) => Ok(response.into_response()),
         Outcome::Replayed(response) => Ok((REPLAYED_HEADER, response).into_response()),
         Outcome::Duplicate | Outcome::Stale => Err(unreadable_response()),
@@ -88,7 +89,7 @@ async fn get_payment(
     State(pool): State<PgPool>,
     Path((account, id)): Path<(String, i64)>,
 ) -> Result<Json<Value>, Problem> {
-    let payment = payments::find(&pool, &account, id).await?;
+    let payment = with_database_timeout(payments::find(&pool, &account, id)).await?;
     payment.map(Json).ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "this account has no such payment"))
 }
 

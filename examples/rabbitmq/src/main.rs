@@ -11,7 +11,7 @@ mod consumer;
 mod handler;
 mod queues;
 
-use consumer_support::{RetryPolicy, open_database, required_setting, run_until_shutdown};
+use consumer_support::{RetryPolicy, load_timeout, open_database, required_setting, run_until_shutdown};
 
 use crate::consumer::Consumer;
 
@@ -22,6 +22,7 @@ const DEFAULT_MAX_ATTEMPTS: u32 = 100;
 async fn main() -> anyhow::Result<()> {
     let url = required_setting("AMQP_URL", "amqp://guest:guest@localhost/%2f")?;
     let policy = RetryPolicy::from_env(DEFAULT_MAX_ATTEMPTS)?;
+    load_timeout()?;
     let pool = open_database(handler::SCHEMA).await?;
     run_until_shutdown(async |shutdown| Consumer { pool, policy, shutdown }.run(&url).await).await
 }

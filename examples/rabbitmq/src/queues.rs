@@ -14,20 +14,43 @@ use consumer_support::RetryPolicy;
 use lapin::message::Delivery;
 use lapin::options::{BasicPublishOptions, QueueDeclareOptions};
 use lapin::types::{AMQPValue, FieldTable};
-use lapin::{BasicProperties, Channel, Confirmation};
+use lapin::{BasicProperties, Channel, Confirmation, Connection, ErrorKind};
 
 pub(crate) const CREDITS: &str = "credits";
 const DEAD_LETTERS: &str = "credits.dead";
 const FAILED_ATTEMPTS: &str = "failed-attempts";
 const PERSISTENT: u8 = 2;
+pub(crate) const REPLY_SUCCESS: u16 = 200;
+const PRECONDITION_FAILED: u16 = 406;
 
 /// The broker's own limit. It catches a message that crashes the consumer before an attempt can be counted.
 const DELIVERY_LIMIT: i32 = 100;
 
+/// Declares the dead-letter queue as a classic queue, whatever the broker's default type. An existing one is kept.
+///
+/// From RabbitMQ 4, a quorum queue deletes a message on its 21st requeue, and looking at a dead letter requeues it.
+pub(crate) async fn declare_dead_letters(connection: &Connection) -> lapin::Result<()> {
+    // A refused declaration closes its channel.
+    let channel = connection.create_channel().await?;
+    let mut arguments = FieldTable::default();
+    arguments.insert("x-queue-type".into(), AMQPValue::LongString("classic".into()));
+    let Err(error) = channel.queue_declare(DEAD_LETTERS.into(), QueueDeclareOptions::durable(), arguments).await else {
+        return channel.close(REPLY_SUCCESS, "".into()).await;
+    };
+    if !matches!(error.kind(), ErrorKind::ProtocolError(refusal) if refusal.get_id() == PRECONDITION_FAILED) {
+        return Err(error);
+    }
+    eprintln!(
+        "keeping the existing `{DEAD_LETTERS}`. If it is a quorum queue on RabbitMQ 4, give it a policy with \
+         `delivery-limit` {}, or it deletes a dead letter on its 21st requeue: {error}",
+        i32::MAX
+    );
+    Ok(())
+}
+
+/// Declares the main queue and the retry queues.
 pub(crate) async fn declare(channel: &Channel, policy: &RetryPolicy) -> anyhow::Result<()> {
     let durable = QueueDeclareOptions::durable();
-    channel.queue_declare(DEAD_LETTERS.into(), durable, FieldTable::default()).await?;
-
     let mut arguments = quorum_queue_arguments(DEAD_LETTERS);
     arguments.insert("x-delivery-limit".into(), AMQPValue::LongInt(DELIVERY_LIMIT));
     channel.queue_declare(CREDITS.into(), durable, arguments).await?;

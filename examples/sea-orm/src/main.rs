@@ -13,6 +13,7 @@ use std::env;
 use std::num::NonZeroU32;
 
 use anyhow::Context as _;
+use consumer_support::{load_timeout, with_database_timeout, with_timeout};
 use idempotent_runtime::{Disposition, Outcome, dead_letter, idempotent};
 use sea_orm::ActiveValue::{NotSet, Set};
 use sea_orm::{ActiveModelTrait as _, ConnectionTrait as _, Database, DbErr, EntityTrait as _, QuerySelect as _};
@@ -62,14 +63,15 @@ async fn main() -> anyhow::Result<()> {
     };
     let order = Order { id, sku, quantity: quantity.parse().context("QUANTITY must be a positive integer")? };
     let url = env::var("DATABASE_URL").context("set DATABASE_URL, as in postgres://user:password@localhost/app")?;
+    load_timeout()?;
 
     let database = Database::connect(url).await?;
-    database.execute_unprepared(include_str!("schema.sql")).await?;
+    with_timeout(database.execute_unprepared(include_str!("schema.sql"))).await??;
     // Handlers use the pool that SeaORM already has.
     let pool = database.get_postgres_connection_pool();
     idempotent_runtime::migrate(pool).await?;
 
-    match reserve(pool, &order).await {
+    match with_database_timeout(reserve(pool, &order)).await {
         Ok(Outcome::Processed(remaining)) => println!("processed: {remaining} left in stock"),
         Ok(outcome) => println!("{}", outcome.as_str()),
         Err(error) => {

@@ -105,3 +105,14 @@ async fn every_kind_of_query_runs_in_the_transaction() {
     assert_eq!(outcome.unwrap(), Outcome::Processed(vec![sku.to_owned()]));
     assert_eq!(number(&pool, "SELECT stock FROM products").await, 1);
 }
+
+#[tokio::test]
+async fn a_stalled_order_times_out() {
+    let (database, pool) = set_up().await;
+    let _lock = pool.begin_with("BEGIN; LOCK reservations IN SHARE MODE").await.unwrap();
+    let program = Service::new(env!("CARGO_BIN_EXE_sea-orm-example")).env("DATABASE_URL", database.url());
+    let mut order = program.env("TIMEOUT_MS", "1000").arg("order-1").arg("book").arg("3");
+    order.start();
+    assert!(!order.wait().await.success());
+    assert!(order.log().contains("timed out after 1s"));
+}

@@ -5,19 +5,23 @@ use std::pin::pin;
 use std::time::Duration;
 
 use aws_sdk_sqs::types::Message;
-use consumer_support::{Interrupted, RetryPolicy, Shutdown, Verdict, outage};
+use consumer_support::{
+    Batch, Interrupted, RetryPolicy, Shutdown, Verdict, is_reported_once, outage, with_database_timeout,
+};
 use futures_util::future::join_all;
 use futures_util::{Stream, StreamExt as _, stream};
 use idempotent_runtime::{Disposition, Outcome, dead_letter};
 use sqlx::PgPool;
 use tokio::time::sleep;
 
-use crate::handler::{grant_credits, store_dead_letter};
+use crate::handler::{CreditGranted, grant_credits, store_dead_letter};
 use crate::queue::{self, BATCH_SIZE, Queue};
 
 /// A batch that takes longer than this gets its visibility timeout extended.
 const SLOW_BATCH: Duration = Duration::from_millis(500);
 const VISIBILITY_EXTENSION: Duration = Duration::from_secs(15);
+/// A receive counts even if its response is lost.
+const SPARE_DELIVERIES: u32 = 10;
 
 pub(crate) struct Consumer {
     pub(crate) queue: Queue,
@@ -49,35 +53,41 @@ impl Consumer {
     }
 
     async fn process(&self, messages: &[Message]) -> Result<(), Interrupted> {
-        let mut events = Vec::new();
-        let mut parsed = Vec::new();
-        let mut malformed = Vec::new();
+        let mut batch = Batch::default();
+        let mut rejected = Vec::new();
         for message in messages {
-            match serde_json::from_str(message.body().unwrap_or_default()) {
-                Ok(event) => {
-                    events.push(event);
-                    parsed.push(message);
-                }
-                Err(error) => malformed.push((message, Err(dead_letter(error)))),
+            match self.admit(message) {
+                Ok(event) => batch.push(message, event),
+                Err(error) => rejected.push((message, Err(error))),
             }
         }
 
-        let results = tokio::select! {
-            results = outage::retry_batch(&self.shutdown, || grant_credits(&self.pool, &events)) => results?,
-            never = self.keep_hidden(messages) => match never {},
-        };
-
-        let finished = parsed.into_iter().zip(results).chain(malformed);
-        for settled in join_all(finished.map(|(message, result)| self.settle(message, result))).await {
-            if let Err(error) = settled {
-                eprintln!("failed to settle a message, so it will be delivered again: {error:#}");
-            }
+        let mut finished = rejected;
+        while !batch.messages().is_empty() {
+            let work = async {
+                self.settle_all(finished).await;
+                outage::retry_batch(&self.shutdown, || grant_credits(&self.pool, batch.events())).await
+            };
+            let results = tokio::select! {
+                results = work => results?,
+                never = self.keep_hidden(batch.messages()) => match never {},
+            };
+            finished = batch.take_finished(results);
         }
+        self.settle_all(finished).await;
         Ok(())
     }
 
+    /// Parses a message, unless it has been delivered too often.
+    fn admit(&self, message: &Message) -> sqlx::Result<CreditGranted> {
+        if !self.queue.has_redrive_policy {
+            self.policy.check_deliveries(queue::attempt(message), SPARE_DELIVERIES)?;
+        }
+        serde_json::from_str(message.body().unwrap_or_default()).map_err(dead_letter)
+    }
+
     /// Extends the visibility timeout until cancelled, so that other consumers do not use up these messages' attempts.
-    async fn keep_hidden(&self, messages: &[Message]) -> Infallible {
+    async fn keep_hidden(&self, messages: &[&Message]) -> Infallible {
         sleep(SLOW_BATCH).await;
         loop {
             for hidden in join_all(messages.iter().map(|message| self.queue.hide(message, VISIBILITY_EXTENSION))).await
@@ -87,6 +97,14 @@ impl Consumer {
                 }
             }
             sleep(VISIBILITY_EXTENSION / 3).await;
+        }
+    }
+
+    async fn settle_all(&self, finished: Vec<(&Message, sqlx::Result<Outcome<i64>>)>) {
+        for settled in join_all(finished.into_iter().map(|(message, result)| self.settle(message, result))).await {
+            if let Err(error) = settled {
+                eprintln!("failed to settle a message, so it will be delivered again: {error:#}");
+            }
         }
     }
 
@@ -101,7 +119,12 @@ impl Consumer {
                 }
                 Verdict::DeadLetter => {
                     eprintln!("{id}: dead letter: {error}");
-                    store_dead_letter(&self.pool, id, message.body().unwrap_or_default(), &error).await?;
+                    let store = || store_dead_letter(&self.pool, id, message.body().unwrap_or_default(), &error);
+                    if is_reported_once(&error) {
+                        outage::retry_database(&self.shutdown, store).await?;
+                    } else {
+                        with_database_timeout(store()).await?;
+                    }
                 }
             },
         }
@@ -110,7 +133,7 @@ impl Consumer {
     }
 
     fn verdict(&self, attempt: u32, error: &sqlx::Error) -> Verdict {
-        if !self.queue.has_redrive_policy {
+        if !self.queue.has_redrive_policy || is_reported_once(error) {
             return self.policy.verdict(attempt, error);
         }
         // SQS moves the message after `maxReceiveCount` receives. A permanent failure uses them up without waiting.

@@ -36,7 +36,7 @@ pub(crate) async fn grant_credit(tx: &mut PgTransaction<'_>, event: &CreditGrant
         .await
 }
 
-/// Stores a dead letter from a queue without a redrive policy, where SQS would eventually delete it.
+/// Stores a dead letter that SQS would not move to a dead-letter queue.
 pub(crate) async fn store_dead_letter(pool: &PgPool, id: &str, body: &str, error: &sqlx::Error) -> sqlx::Result<()> {
     sqlx::query("INSERT INTO sqs_dead_letters VALUES ($1, $2, $3) ON CONFLICT DO NOTHING")
         .bind(id)

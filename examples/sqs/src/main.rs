@@ -5,7 +5,8 @@
 //! ```
 //!
 //! The queue's redrive policy sets the attempt limit and the dead-letter queue. If it has none, the limit is
-//! `MAX_ATTEMPTS`, and dead letters go to the `sqs_dead_letters` table. `RETRY_DELAY_MS` sets the first delay.
+//! `MAX_ATTEMPTS`, and dead letters go to the `sqs_dead_letters` table. So does a dead letter that would look like a
+//! duplicate when it is received again. `RETRY_DELAY_MS` sets the first delay.
 
 mod client;
 mod consumer;
@@ -13,7 +14,7 @@ mod handler;
 mod queue;
 
 use anyhow::Context as _;
-use consumer_support::{RetryPolicy, open_database, required_setting, run_until_shutdown};
+use consumer_support::{RetryPolicy, load_timeout, open_database, required_setting, run_until_shutdown};
 
 use crate::consumer::Consumer;
 use crate::queue::Queue;
@@ -26,6 +27,7 @@ async fn main() -> anyhow::Result<()> {
     let endpoint = required_setting("AWS_ENDPOINT_URL", "http://localhost:5000")?;
     let url = required_setting("QUEUE_URL", "http://localhost:5000/123456789012/credits")?;
     let policy = RetryPolicy::from_env(DEFAULT_MAX_ATTEMPTS)?;
+    load_timeout()?;
     let pool = open_database(handler::SCHEMA).await?;
     let queue = Queue::open(client::client(&endpoint), url).await.context("cannot open QUEUE_URL")?;
     run_until_shutdown(async |shutdown| Consumer { queue, pool, policy, shutdown }.run().await).await

@@ -2,6 +2,7 @@
 //!
 //! The payload stays in the `inbox` table and the job carries only its id, because the queue logs what jobs carry.
 
+use consumer_support::with_database_timeout;
 use graphile_worker::{Cron, IntoTaskHandlerResult, TaskHandler, WorkerContext, WorkerOptions};
 use idempotent_runtime::Disposition;
 use serde::{Deserialize, Serialize};
@@ -9,7 +10,6 @@ use sqlx::PgPool;
 use sqlx::types::Json;
 
 use crate::activity::{self, Delivery};
-use crate::queue;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Inbox {
@@ -20,7 +20,7 @@ pub(crate) struct Inbox {
 impl Inbox {
     /// Stores a delivery and its job in one transaction. Redelivering a dead letter makes it run again.
     pub(crate) async fn store(&self, delivery: &Delivery) -> sqlx::Result<()> {
-        sqlx::query(
+        let insert = sqlx::query(
             "WITH stored AS (
                  INSERT INTO inbox (id, payload) VALUES ($1, $2)
                  ON CONFLICT (id) DO UPDATE SET due_at = now()
@@ -32,16 +32,15 @@ impl Inbox {
         .bind(&delivery.payload)
         .bind(ProcessDelivery::IDENTIFIER)
         .bind(Json(ProcessDelivery { id: delivery.id.clone() }))
-        .bind(self.max_attempts)
-        .execute(&self.pool)
-        .await?;
+        .bind(self.max_attempts);
+        with_database_timeout(insert.execute(&self.pool)).await?;
         Ok(())
     }
 
     /// Adds a job for each pending row that has none, such as rows written by a version without the queue.
     pub(crate) async fn enqueue_missing_jobs(&self) -> sqlx::Result<()> {
         // `unsafe_dedupe` keeps a job that was added concurrently, and does not take an advisory lock for each row.
-        sqlx::query(
+        let enqueue = sqlx::query(
             "SELECT graphile_worker.add_job(
                  $1, json_build_object('id', id),
                  max_attempts => $2, job_key => left(id, 512), job_key_mode => 'unsafe_dedupe'
@@ -51,18 +50,35 @@ impl Inbox {
              ORDER BY id",
         )
         .bind(ProcessDelivery::IDENTIFIER)
-        .bind(self.max_attempts)
-        .execute(&self.pool)
-        .await?;
+        .bind(self.max_attempts);
+        with_database_timeout(enqueue.execute(&self.pool)).await?;
+        Ok(())
+    }
+
+    /// Dead-letters the deliveries whose job could not do so, because its last attempt panicked or killed the process.
+    async fn mark_exhausted_jobs(&self) -> sqlx::Result<()> {
+        let mark = sqlx::query(
+            "WITH marked AS (
+                 UPDATE inbox SET due_at = NULL, last_error = jobs.last_error
+                 FROM graphile_worker.jobs
+                 WHERE jobs.task_identifier = $1 AND jobs.key = inbox.id
+                     AND jobs.attempts >= jobs.max_attempts AND jobs.locked_at IS NULL
+                 RETURNING jobs.id
+             )
+             SELECT id FROM graphile_worker.complete_jobs(array(SELECT id FROM marked))",
+        )
+        .bind(ProcessDelivery::IDENTIFIER);
+        with_database_timeout(mark.execute(&self.pool)).await?;
         Ok(())
     }
 
     /// Queues all dead letters again, and returns their number.
     pub(crate) async fn redrive(&self) -> sqlx::Result<u64> {
-        let marked = sqlx::query("UPDATE inbox SET due_at = now() WHERE due_at IS NULL").execute(&self.pool).await?;
+        let mark = sqlx::query("UPDATE inbox SET due_at = now() WHERE due_at IS NULL");
+        let marked = with_database_timeout(mark.execute(&self.pool)).await?;
         self.enqueue_missing_jobs().await?;
-        // A job whose last attempt panicked has not marked its row.
-        let unmarked = queue::redrive(&self.pool, &[ProcessDelivery::IDENTIFIER]).await?;
+        // A job whose last attempt panicked or crashed leaves its row unmarked until the next sweep.
+        let unmarked = job_queue::redrive(&self.pool, &[ProcessDelivery::IDENTIFIER]).await?;
         Ok(marked.rows_affected() + unmarked)
     }
 
@@ -86,16 +102,19 @@ impl TaskHandler for ProcessDelivery {
     async fn run(self, context: WorkerContext) -> impl IntoTaskHandlerResult {
         let pool = context.pg_pool();
         let select = sqlx::query_scalar("SELECT payload FROM inbox WHERE id = $1").bind(&self.id);
-        let Some(payload) = select.fetch_optional(pool).await? else { return Ok(()) };
+        let Some(payload) = with_database_timeout(select.fetch_optional(pool)).await? else { return Ok(()) };
         let delivery = Delivery { id: self.id, payload };
 
-        match activity::count_event(pool, &delivery).await {
+        match with_database_timeout(activity::count_event(pool, &delivery)).await {
             // If the process dies before this statement, the job runs again and `count_event` skips the duplicate.
             Ok(_) => {
-                sqlx::query("DELETE FROM inbox WHERE id = $1").bind(&delivery.id).execute(pool).await?;
+                let delete = sqlx::query("DELETE FROM inbox WHERE id = $1").bind(&delivery.id);
+                with_database_timeout(delete.execute(pool)).await?;
                 Ok(())
             }
-            Err(error) if Disposition::of(&error) == Disposition::DeadLetter || queue::is_last_attempt(&context) => {
+            Err(error)
+                if Disposition::of(&error) == Disposition::DeadLetter || job_queue::is_last_attempt(&context) =>
+            {
                 mark_dead_letter(pool, &delivery.id, &error).await
             }
             // The queue retries the job.
@@ -108,15 +127,12 @@ async fn mark_dead_letter(pool: &PgPool, id: &str, error: &sqlx::Error) -> sqlx:
     // The error may quote the payload, and PostgreSQL cannot store NUL as text.
     let error = error.to_string().replace('\0', "\\0");
     tracing::error!(id, error, "dead-lettering the delivery");
-    sqlx::query("UPDATE inbox SET due_at = NULL, last_error = $2 WHERE id = $1")
-        .bind(id)
-        .bind(error)
-        .execute(pool)
-        .await?;
+    let mark = sqlx::query("UPDATE inbox SET due_at = NULL, last_error = $2 WHERE id = $1").bind(id).bind(error);
+    with_database_timeout(mark.execute(pool)).await?;
     Ok(())
 }
 
-/// Picks up rows that became pending without a job, during a rolling upgrade or through a manual `UPDATE`.
+/// Picks up pending rows that no job will process, after a crash, a rolling upgrade or a manual `UPDATE`.
 #[derive(Deserialize, Serialize)]
 struct SweepInbox;
 
@@ -124,6 +140,8 @@ impl TaskHandler for SweepInbox {
     const IDENTIFIER: &'static str = "sweep_inbox";
 
     async fn run(self, context: WorkerContext) -> impl IntoTaskHandlerResult {
-        context.get_ext::<Inbox>().expect("`define_jobs` adds the inbox").enqueue_missing_jobs().await
+        let inbox = context.get_ext::<Inbox>().expect("`define_jobs` adds the inbox");
+        inbox.mark_exhausted_jobs().await?;
+        inbox.enqueue_missing_jobs().await
     }
 }

@@ -20,14 +20,13 @@
 mod activity;
 mod github;
 mod inbox;
-mod queue;
-mod shutdown;
 
 use std::env;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use consumer_support::{load_timeout, run_until_shutdown, with_database_timeout};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use sqlx::postgres::PgPoolOptions;
 use tokio::net::TcpListener;
@@ -37,7 +36,7 @@ use crate::inbox::Inbox;
 const USAGE: &str = "Usage: webhook [redrive]
 
 Receives GitHub webhooks. With `redrive`, queues the dead letters again and exits.
-Settings: DATABASE_URL, WEBHOOK_SECRET, LISTEN, LISTEN_METRICS, MAX_ATTEMPTS";
+Settings: DATABASE_URL, WEBHOOK_SECRET, LISTEN, LISTEN_METRICS, MAX_ATTEMPTS, TIMEOUT_MS";
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
@@ -53,14 +52,15 @@ async fn main() -> anyhow::Result<()> {
 
 async fn open_inbox() -> anyhow::Result<Inbox> {
     let url = env::var("DATABASE_URL").context("set DATABASE_URL, as in postgres://user:password@localhost/app")?;
-    let max_attempts = queue::max_attempts()?;
+    let max_attempts = job_queue::max_attempts()?;
+    load_timeout()?;
 
     // GitHub waits ten seconds for a response. A request can spend most of them waiting out a database restart.
     let options = PgPoolOptions::new().max_connections(20).acquire_timeout(Duration::from_secs(8));
     let pool = options.connect(&url).await.context("cannot connect to the database")?;
     idempotent_runtime::migrate(&pool).await?;
-    queue::migrate(&pool).await?;
-    sqlx::raw_sql(include_str!("schema.sql")).execute(&pool).await?;
+    job_queue::migrate(&pool).await?;
+    with_database_timeout(sqlx::raw_sql(include_str!("schema.sql")).execute(&pool)).await?;
     Ok(Inbox { pool, max_attempts })
 }
 
@@ -79,14 +79,16 @@ async fn serve() -> anyhow::Result<()> {
     inbox.enqueue_missing_jobs().await?;
     tokio::spawn(idempotent_runtime::purge_every(inbox.pool.clone(), Duration::from_hours(1)));
 
-    let shutdown = shutdown::on_signal()?;
     let listener = TcpListener::bind(&address).await.with_context(|| format!("cannot listen on {address}"))?;
-    println!("listening on http://{}/webhook", listener.local_addr()?);
-    let router = github::router(inbox.clone(), secret);
-    let (server, worker) = tokio::join!(
-        axum::serve(listener, router).with_graceful_shutdown(shutdown.clone().cancelled_owned()),
-        queue::run(&inbox.pool, &shutdown, |options| inbox.define_jobs(options)),
-    );
-    server?;
-    worker
+    run_until_shutdown(async |shutdown| {
+        println!("listening on http://{}/webhook", listener.local_addr()?);
+        let router = github::router(inbox.clone(), secret);
+        let (server, worker) = tokio::join!(
+            axum::serve(listener, router).with_graceful_shutdown(shutdown.clone().cancelled_owned()),
+            job_queue::run(&inbox.pool, &shutdown, |options| inbox.define_jobs(options)),
+        );
+        server?;
+        worker
+    })
+    .await
 }

@@ -10,6 +10,7 @@ use sqlx::PgPool;
 use crate::banks::{Bank, Client};
 
 const CLAIMS: &str = "SELECT count(*) FROM processed_messages";
+const EXHAUSTED: &str = "SELECT count(*) FROM graphile_worker.jobs WHERE attempts = max_attempts AND locked_at IS NULL";
 
 async fn open(name: &'static str, nats: &Server) -> Bank {
     Bank::open(name, Database::postgres().await, nats, 12).await
@@ -119,8 +120,7 @@ async fn a_deposit_that_cannot_be_published_is_kept_for_redrive() {
     north.wait_until_blocked().await;
     nats.kill_server().await;
     lock.rollback().await.unwrap();
-    let exhausted = "SELECT count(*) FROM graphile_worker.jobs WHERE attempts = max_attempts AND locked_at IS NULL";
-    north.wait_for_number(exhausted, 1).await;
+    north.wait_for_number(EXHAUSTED, 1).await;
     assert_eq!(north.number("SELECT cents FROM outbox").await, 5);
 
     // The kill discards the copy in the NATS client's buffer, so only the redrive can deliver the deposit.
@@ -207,4 +207,29 @@ async fn rows_written_without_the_queue_are_picked_up() {
         .await;
     client.wait_until_idle(&[&north, &south]).await;
     assert_eq!((south.balance_change().await, north.number("SELECT count(*) FROM outbox").await), (320, 0));
+}
+
+#[tokio::test]
+async fn a_message_that_keeps_killing_the_process_is_kept_for_redrive() {
+    let nats = Server::nats().await;
+    let mut north = Bank::open("north", Database::postgres().await, &nats, 2).await;
+    let client = Client::connect(&nats).await;
+    let mut lock = north.pool.begin_with("BEGIN; LOCK balance").await.unwrap();
+    client.pay(1, "north", "south", 5).await;
+    for _ in 0..2 {
+        north.wait_until_blocked().await;
+        north.service.kill().await;
+        // Locking again waits for the killed handler's transaction to end.
+        lock.rollback().await.unwrap();
+        lock = north.pool.begin_with("BEGIN; LOCK balance").await.unwrap();
+        north.execute("UPDATE graphile_worker._private_workers SET last_heartbeat_at = '2000-01-01'").await;
+        north.service.start_until("is open").await;
+    }
+    lock.rollback().await.unwrap();
+    north.wait_for_number(EXHAUSTED, 1).await;
+    assert_eq!(north.balance_change().await, 0);
+
+    assert!(north.redrive().await.contains("redrove 0 messages and 1 jobs"));
+    client.wait_until_idle(&[&north]).await;
+    assert_eq!(north.balance_change().await, -5);
 }

@@ -174,3 +174,16 @@ async fn the_server_survives_a_database_restart() {
     assert_eq!(api.pay("1", PAYMENT).await, Response { replayed: true, ..first });
     assert_eq!(api.payments().await, 2);
 }
+
+#[tokio::test]
+async fn a_stalled_payment_times_out_and_can_be_retried() {
+    let (api, service) = Api::start(Database::postgres().await).await;
+    let mut service = service.env("TIMEOUT_MS", "3000");
+    service.terminate().await;
+    service.start_until("listening on").await;
+    let lock = api.pool.begin_with("BEGIN; LOCK payments").await.unwrap();
+    assert_eq!(api.pay("key", PAYMENT).await.status, 503);
+    lock.rollback().await.unwrap();
+    assert_eq!(api.pay("key", PAYMENT).await.status, 201);
+    assert_eq!(api.payments().await, 1);
+}

@@ -166,3 +166,46 @@ async fn rows_written_without_the_queue_are_picked_up() {
     receiver.wait_until_idle().await;
     assert!(receiver.dead_letters().await.is_empty());
 }
+
+#[tokio::test]
+async fn a_job_that_keeps_killing_the_process_becomes_a_dead_letter() {
+    let database = Database::postgres().await;
+    let mut receiver = Receiver::start(&database, &[("MAX_ATTEMPTS", "2")]).await;
+    let mut lock = receiver.pool.begin_with("BEGIN; LOCK activity").await.unwrap();
+    receiver.deliver("1", EVENT).await;
+    for _ in 0..2 {
+        receiver.wait_until_blocked().await;
+        receiver.service.kill().await;
+        // Locking again waits for the killed handler's transaction to end.
+        lock.rollback().await.unwrap();
+        lock = receiver.pool.begin_with("BEGIN; LOCK activity").await.unwrap();
+        receiver.execute("UPDATE graphile_worker._private_workers SET last_heartbeat_at = '2000-01-01'").await;
+        receiver.service.start_until("listening on").await;
+    }
+    lock.rollback().await.unwrap();
+    receiver.wait_until("SELECT count(*) = 0 FROM graphile_worker.jobs WHERE locked_at IS NOT NULL").await;
+    receiver.execute("SELECT graphile_worker.add_job('sweep_inbox', 'null')").await;
+    receiver.wait_until_idle().await;
+    assert_eq!(receiver.dead_letters().await, ["1"]);
+    assert_eq!(receiver.effects().await, 0);
+
+    assert!(redrive(&database).await.contains("redrove 1 deliveries"));
+    receiver.wait_until_idle().await;
+    assert_eq!(receiver.effects().await, 1);
+}
+
+#[tokio::test]
+async fn stalled_requests_and_jobs_time_out() {
+    let mut receiver = Receiver::start(&Database::postgres().await, &[("TIMEOUT_MS", "3000")]).await;
+    let mut lock = receiver.pool.begin_with("BEGIN; LOCK activity").await.unwrap();
+    receiver.deliver("1", EVENT).await;
+    receiver.wait_until_blocked().await;
+    sqlx::query("LOCK inbox").execute(&mut *lock).await.unwrap();
+    assert_eq!(status(receiver.request("2", &sign(EVENT), EVENT)).await, StatusCode::SERVICE_UNAVAILABLE);
+    receiver.service.wait_for("timed out after 3s", 2).await;
+    lock.rollback().await.unwrap();
+
+    receiver.deliver("2", EVENT).await;
+    receiver.wait_until_idle().await;
+    assert_eq!(receiver.effects().await, 2);
+}

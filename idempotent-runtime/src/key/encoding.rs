@@ -22,6 +22,9 @@ pub(crate) const MAX_KEY_LEN: usize = 255;
 /// The longest sender that is stored without hashing, in bytes.
 pub(crate) const MAX_SENDER_LEN: usize = 128;
 
+/// Room for a UUID and a short prefix, so that most keys are allocated once.
+const TYPICAL_PART_LEN: usize = 48;
+
 /// Parts are encoded in chunks of this many bytes, so memory use does not grow with their length.
 const CHUNK_LEN: usize = 256;
 
@@ -44,7 +47,16 @@ pub enum Part<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Target {
     Key,
-    Fingerprint,
+    Fingerprint(Precision),
+}
+
+/// How a fingerprint covers JSON numbers. The two differ only with `serde_json`'s `arbitrary_precision` feature.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Precision {
+    /// As a 64-bit integer or float, which every build can compute.
+    Rounded,
+    /// With all the digits that `serde_json` kept.
+    Unrounded,
 }
 
 impl Part<'_> {
@@ -61,26 +73,35 @@ impl Part<'_> {
         }
     }
 
+    /// Returns whether [`Precision`] can affect this part.
+    pub(super) fn may_be_rounded(&self) -> bool {
+        match self {
+            #[cfg(feature = "json")]
+            Self::Json(_) => json::has_arbitrary_precision(),
+            Self::Nested(template) => template.parts.iter().any(Self::may_be_rounded),
+            _ => false,
+        }
+    }
+
     fn encode(&self, target: Target, escaper: &Escaper, output: &mut dyn FnMut(&[u8])) {
         match self {
             Self::Absent => output(b"%none"),
             Self::Text(text) => escaper.write(text.as_bytes(), output),
             // A request body has the same fingerprint whether it is read as bytes or as a string.
-            Self::Bytes(bytes) if target == Target::Fingerprint => escaper.write(bytes, output),
+            Self::Bytes(bytes) if target != Target::Key => escaper.write(bytes, output),
             Self::Bytes(bytes) => bytes.chunks(CHUNK_LEN).for_each(|chunk| output(to_hex(chunk).as_bytes())),
             #[cfg(feature = "json")]
-            Self::Json(value) => {
-                let text = match target {
-                    Target::Key => json::key_text(value),
-                    Target::Fingerprint => json::fingerprint_text(value),
-                };
-                if let Some(text) = text {
-                    escaper.write(text.as_bytes(), output);
-                } else {
-                    output(b"%json");
-                    json::write_canonical(value, &mut |bytes| escaper.write(bytes, output));
+            Self::Json(value) => match target {
+                Target::Key => escaper.write(json::key_text(value).unwrap_or_default().as_bytes(), output),
+                Target::Fingerprint(precision) => {
+                    if let Some(text) = json::fingerprint_text(value, precision) {
+                        escaper.write(text.as_bytes(), output);
+                    } else {
+                        output(b"%json");
+                        json::write_canonical(value, precision, &mut |bytes| escaper.write(bytes, output));
+                    }
                 }
-            }
+            },
             Self::Nested(template) => template.encode(target, &mut |bytes| escaper.write(bytes, output)),
         }
     }
@@ -102,7 +123,7 @@ impl<'a> FilledTemplate<'a> {
             return Err(syntax::placeholders(self.source).nth(index).unwrap_or(self.source));
         }
 
-        let mut text = String::new();
+        let mut text = String::with_capacity(self.parts.len() * TYPICAL_PART_LEN);
         let mut hasher: Option<Sha256> = None;
         self.encode(Target::Key, &mut |ascii| {
             if hasher.is_none() && text.len() + ascii.len() <= max_len {
@@ -118,9 +139,9 @@ impl<'a> FilledTemplate<'a> {
     }
 
     /// Returns the SHA-256 digest of the encoded text. Absent and blank parts count as values.
-    pub(super) fn content_digest(&self) -> [u8; 32] {
+    pub(super) fn content_digest(&self, precision: Precision) -> [u8; 32] {
         let mut hasher = Sha256::new();
-        self.encode(Target::Fingerprint, &mut |ascii| hasher.update(ascii));
+        self.encode(Target::Fingerprint(precision), &mut |ascii| hasher.update(ascii));
         hasher.finalize().into()
     }
 

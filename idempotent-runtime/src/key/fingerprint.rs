@@ -22,7 +22,7 @@
 
 use sha2::{Digest as _, Sha256};
 
-use super::encoding::{FilledTemplate, Part};
+use super::encoding::{FilledTemplate, Part, Precision};
 use super::part::KeyPart;
 use super::syntax;
 
@@ -55,6 +55,8 @@ pub(crate) struct Fingerprint {
     digest: [u8; 32],
     /// The content digest as the basic format defines it; see [`basic_digest`].
     basic_digest: [u8; 32],
+    /// The content digest that earlier releases stored when `serde_json` had `arbitrary_precision`.
+    unrounded_digest: [u8; 32],
 }
 
 impl Fingerprint {
@@ -62,7 +64,8 @@ impl Fingerprint {
     pub(crate) fn of_template(template: &FilledTemplate<'_>, parameters: &[&str]) -> Self {
         let fields = syntax::map_placeholders(template.source, |path| number_parameter(path, parameters));
         let layout = syntax::map_placeholders(template.source, |_| String::new());
-        let digest = template.content_digest();
+        let digest = template.content_digest(Precision::Rounded);
+        let may_be_rounded = template.parts.iter().any(Part::may_be_rounded);
         let mut fingerprint = Self {
             stored: digest,
             source: tag(template.source),
@@ -71,6 +74,7 @@ impl Fingerprint {
             unnamed_template: unnamed_template(&layout),
             digest,
             basic_digest: basic_digest(template).unwrap_or(digest),
+            unrounded_digest: if may_be_rounded { template.content_digest(Precision::Unrounded) } else { digest },
         };
         fingerprint.set_header(&[fingerprint.layout, fingerprint.source, fingerprint.fields]);
         fingerprint
@@ -113,7 +117,7 @@ impl Fingerprint {
             return Comparison::Incomparable;
         }
         // Both formats end with these bytes.
-        if stored[12..] == self.digest[12..] {
+        if stored[12..] == self.digest[12..] || stored[12..] == self.unrounded_digest[12..] {
             Comparison::Same
         } else if self.is_comparable_with_extended(stored) || self.is_comparable_with_basic(stored) {
             Comparison::Different
@@ -176,5 +180,5 @@ fn basic_digest(template: &FilledTemplate<'_>) -> Option<[u8; 32]> {
         return None;
     }
     let parts = template.parts.iter().map(|part| if is_incomplete_tuple(part) { Part::Absent } else { part.clone() });
-    Some(FilledTemplate { source: template.source, parts: parts.collect() }.content_digest())
+    Some(FilledTemplate { source: template.source, parts: parts.collect() }.content_digest(Precision::Rounded))
 }

@@ -5,9 +5,18 @@
 
 use std::borrow::Cow;
 
-use serde_json::Value;
+use serde_json::{Number, Value};
+
+use super::encoding::Precision;
+
+/// Returns whether `serde_json` was built with `arbitrary_precision`.
+pub(super) fn has_arbitrary_precision() -> bool {
+    Number::from_u128(u128::MAX).is_some()
+}
 
 /// Returns the text of a string or an integer. No other value can be part of a key.
+///
+/// A key is never rounded, because two ids could then collide.
 pub(super) fn key_text(value: &Value) -> Option<Cow<'_, str>> {
     match value {
         Value::String(text) => Some(Cow::Borrowed(text)),
@@ -19,29 +28,30 @@ pub(super) fn key_text(value: &Value) -> Option<Cow<'_, str>> {
 /// Returns the text that the equivalent Rust value has, so that typed and untyped fields get the same fingerprint.
 ///
 /// Returns `None` if the value needs [`write_canonical`]. That includes `"5"`, which must differ from `5`.
-pub(super) fn fingerprint_text(value: &Value) -> Option<Cow<'_, str>> {
+pub(super) fn fingerprint_text(value: &Value, precision: Precision) -> Option<Cow<'_, str>> {
     match value {
         Value::String(text) if is_integer(text) || text.parse::<bool>().is_ok() => None,
         Value::Bool(flag) => Some(Cow::Owned(flag.to_string())),
+        Value::Number(number) => Some(number_text(number, precision)).filter(|text| is_integer(text)).map(Cow::Owned),
         _ => key_text(value),
     }
 }
 
 /// Writes a value with sorted object keys, length-prefixed strings and normalized numbers.
-pub(super) fn write_canonical(value: &Value, output: &mut dyn FnMut(&[u8])) {
+pub(super) fn write_canonical(value: &Value, precision: Precision, output: &mut dyn FnMut(&[u8])) {
     match value {
         Value::Null => output(b"null"),
         Value::Bool(true) => output(b"true"),
         Value::Bool(false) => output(b"false"),
         Value::Number(number) => {
-            let text = number.to_string();
+            let text = number_text(number, precision);
             output(normalize_float(&text).unwrap_or(text).as_bytes());
         }
         Value::String(text) => write_string(text, output),
         Value::Array(items) => {
             output(b"[");
             for item in items {
-                write_canonical(item, output);
+                write_canonical(item, precision, output);
                 output(b",");
             }
             output(b"]");
@@ -52,12 +62,24 @@ pub(super) fn write_canonical(value: &Value, output: &mut dyn FnMut(&[u8])) {
             output(b"{");
             for (name, item) in entries {
                 write_string(name, output);
-                write_canonical(item, output);
+                write_canonical(item, precision, output);
                 output(b",");
             }
             output(b"}");
         }
     }
+}
+
+fn number_text(number: &Number, precision: Precision) -> String {
+    // By default, `serde_json` reads every other number as a float, including `-0`.
+    let is_64_bit_integer = number.is_u64() || number.as_i64().is_some_and(i64::is_negative);
+    if precision == Precision::Rounded
+        && !is_64_bit_integer
+        && let Some(rounded) = number.as_f64().and_then(Number::from_f64)
+    {
+        return rounded.to_string();
+    }
+    number.to_string()
 }
 
 fn write_string(text: &str, output: &mut dyn FnMut(&[u8])) {

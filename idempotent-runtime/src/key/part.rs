@@ -23,6 +23,10 @@ use super::encoding::{FilledTemplate, Part, to_hex};
 /// text, empty bytes, and JSON other than a string or an integer. A fingerprint accepts them all, and covers a whole
 /// JSON value regardless of the order of its object keys. It tells integers from floats, so `10` and `10.0` differ.
 ///
+/// `serde_json` reads a number that is not a 64-bit integer as an `f64`, unless some crate in the build enables its
+/// `arbitrary_precision` feature. A fingerprint covers the `f64` in either case; to cover every digit, use the body's
+/// bytes. A key is never rounded, so a larger integer is a missing key without that feature.
+///
 /// A tuple that is passed directly to a [`Claim`](crate::Claim) method is stored like the template `"{a}:{b}"`. In a
 /// placeholder, as in `"{pair}"`, its text is escaped a second time, so the two are not interchangeable: `("a b", 1)`
 /// is stored as `a%20b:1` and as `a%2520b:1`.

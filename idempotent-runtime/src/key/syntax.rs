@@ -25,12 +25,15 @@ pub(super) fn placeholders(template: &str) -> impl Iterator<Item = &str> {
 
 /// Returns the template with each placeholder's path replaced by `replace(path)`.
 pub(super) fn map_placeholders(template: &str, replace: impl Fn(&str) -> String) -> String {
-    let mapped = segments(template).map(|segment| match segment {
-        Segment::Literal(brace @ ("{" | "}")) => brace.repeat(2),
-        Segment::Literal(text) => text.to_owned(),
-        Segment::Placeholder(path) => format!("{{{}}}", replace(path)),
-    });
-    mapped.collect()
+    let mut mapped = String::with_capacity(template.len());
+    for segment in segments(template) {
+        match segment {
+            Segment::Literal(brace @ ("{" | "}")) => mapped.extend([brace, brace]),
+            Segment::Literal(text) => mapped.push_str(text),
+            Segment::Placeholder(path) => mapped.extend(["{", &replace(path), "}"]),
+        }
+    }
+    mapped
 }
 
 /// Applies the macro's rules to a template given at run time. They ensure that different parts give different keys.

@@ -76,9 +76,12 @@ impl Registration {
     }
 }
 
-/// Every handler linked into the program. linkme requires the name to be unique across all crates.
+/// Every handler linked into the program.
+///
+/// linkme panics if two crates use one name, so the manifest's `links` key keeps a second copy of this crate out of the
+/// build. Version 0.1.0 has no such key, and uses another name.
 #[linkme::distributed_slice]
-pub static IDEMPOTENT_RUNTIME_HANDLERS: [Registration];
+pub static IDEMPOTENT_RUNTIME_CATALOG: [Registration];
 
 /// Adds a `Handler` to the catalog, and evaluates to a reference to it.
 #[doc(hidden)]
@@ -86,7 +89,7 @@ pub static IDEMPOTENT_RUNTIME_HANDLERS: [Registration];
 macro_rules! __register {
     ($handler:expr, $source_hash:literal) => {{
         struct Marker;
-        #[$crate::__private::linkme::distributed_slice($crate::__private::IDEMPOTENT_RUNTIME_HANDLERS)]
+        #[$crate::__private::linkme::distributed_slice($crate::__private::IDEMPOTENT_RUNTIME_CATALOG)]
         #[linkme(crate = $crate::__private::linkme)]
         static REGISTRATION: $crate::__private::Registration = $crate::__private::Registration {
             handler: $handler,
@@ -101,7 +104,7 @@ macro_rules! __register {
 /// Returns the registrations, sorted by consumer. A function that is linked into the program twice counts once.
 fn registrations() -> Vec<&'static Registration> {
     let mut unique = BTreeMap::new();
-    for registration in IDEMPOTENT_RUNTIME_HANDLERS {
+    for registration in IDEMPOTENT_RUNTIME_CATALOG {
         unique.insert((registration.handler.consumer, registration.location(), registration.source_hash), registration);
     }
     unique.into_values().collect()

@@ -19,14 +19,14 @@ pub use crate::api::join::process_joined_replay;
 pub use crate::api::join::{process_joined_each, process_joined_single};
 pub use crate::api::process::process;
 pub use crate::api::report::report_single;
-pub use crate::catalog::{Handler, IDEMPOTENT_RUNTIME_HANDLERS, Registration};
+pub use crate::catalog::{Handler, IDEMPOTENT_RUNTIME_CATALOG, Registration};
 use crate::claim::Claim;
 pub use crate::database::Joinable;
 use crate::key::KeyPart;
 pub use crate::key::{FingerprintPart, Part};
 use crate::outcome::{Batch, Outcome};
 pub use crate::pipeline::delivery::Delivery;
-pub use crate::timestamp::Number;
+pub use crate::timestamp::{Countable, Number, countable};
 
 /// Resolves the `Ok` and `Err` types of a `Result` alias.
 #[diagnostic::on_unimplemented(

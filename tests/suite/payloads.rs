@@ -63,13 +63,19 @@ async fn other_json_values_are_missing_keys() {
 }
 
 #[tokio::test]
-async fn a_json_timestamp_is_unix_seconds_or_rfc_3339() {
+async fn a_json_timestamp_is_unix_seconds_or_text_with_a_zone() {
     let world = World::new().await;
     let deliver = async |time: Value| on_json(&world.pool, &json!({"id": time.to_string(), "created": time})).await;
     for recent in [json!(now().as_second()), json!(now().to_string()), json!(null)] {
         assert!(deliver(recent).await.unwrap().is_processed());
     }
-    for old in [json!(1_000_000_000), json!("1000000000"), json!("2001-09-09T01:46:40.000Z")] {
+    for old in [
+        json!(1_000_000_000),
+        json!("1000000000"),
+        json!("2001-09-09T01:46:40.000Z"),
+        json!("2023-03-06 04:44:05 UTC"),
+        json!("2024-02-17T11:53:08.431+0000"),
+    ] {
         assert_dead_letter!(deliver(old).await, Expired);
     }
     for invalid in [json!(now().as_millisecond()), json!(""), json!("2001-09-09"), json!(true), json!({})] {

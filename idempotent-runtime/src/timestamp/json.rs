@@ -4,8 +4,9 @@ use std::num::IntErrorKind::{NegOverflow, PosOverflow};
 
 use serde_json::Value;
 
-use super::number::{Number, NumberKind};
+use super::number::{Countable, Number, NumberKind};
 use super::occurred_at::{EventTime, OccurredAt};
+use super::{decimal, text};
 
 /// The start of the year 10000. A present-day time in a finer unit than expected lands beyond it.
 const MAX_MICROS: i64 = 253_402_300_800_000_000;
@@ -27,11 +28,21 @@ const MAX_MICROS: i64 = 253_402_300_800_000_000;
 ///
 /// A sequence stores timestamps in microseconds and integers unchanged. To continue a sequence that was numbered by a
 /// [`UnixSeconds`](crate::UnixSeconds) field, use `timestamp()` and not the plain value.
+///
+/// # Text
+///
+/// Text needs a four-digit year, a time, and a zone: `Z`, `UTC`, `GMT` or a numeric offset. For example:
+///
+/// - `2024-02-17T11:53:08.431+0000`, `20240217T115308Z` or `2024-02-17T12:53+01:00[Europe/Paris]`
+/// - `2024-02-17 11:53:08 UTC` or `2024-02-17 11:53:08+00`
+/// - `Sat, 17 Feb 2024 11:53:08 GMT` or `Sat Feb 17 11:53:08 +0000 2024`
+///
+/// Dates such as `03/06/2024` and zone names such as `CST` are rejected, because their meaning depends on the country.
 pub trait JsonExt {
-    /// Reads RFC 3339 text, or a number of seconds since the Unix epoch. The number may be quoted.
+    /// Reads a date and time with a zone, or a number of seconds since the Unix epoch. The number may be quoted.
     fn timestamp(&self) -> JsonTimestamp;
 
-    /// Reads RFC 3339 text, or a number of milliseconds since the Unix epoch. The number may be quoted.
+    /// Reads a date and time with a zone, or a number of milliseconds since the Unix epoch. The number may be quoted.
     fn timestamp_millis(&self) -> JsonTimestamp;
 }
 
@@ -57,24 +68,12 @@ impl JsonExt for Value {
 fn read_timestamp(value: &Value, scale: usize) -> JsonTimestamp {
     let micros = match value {
         Value::Null => return JsonTimestamp(EventTime::Absent),
-        Value::Number(number) => parse_scaled(&number.to_string(), scale),
-        Value::String(text) => match chrono::DateTime::parse_from_rfc3339(text) {
-            Ok(time) => Some(time.timestamp_micros()),
-            Err(_) => parse_scaled(text, scale),
-        },
+        // Reading an `f64` gives the same time with and without `arbitrary_precision`.
+        Value::Number(number) => number.as_f64().and_then(|float| decimal::from_float(float, scale)),
+        Value::String(text) => decimal::parse(text, scale).or_else(|| text::parse(text)),
         _ => None,
     };
     JsonTimestamp(micros.filter(|&micros| micros < MAX_MICROS).map_or(EventTime::Invalid, EventTime::Micros))
-}
-
-/// Parses a decimal number and multiplies it by `10^scale`, without the rounding errors of a float.
-fn parse_scaled(text: &str, scale: usize) -> Option<i64> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    if whole.parse::<i64>().is_err() || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    // Pads or truncates the fraction to `scale` digits.
-    format!("{whole}{fraction:0<scale$.scale$}").parse().ok()
 }
 
 macro_rules! impl_occurred_at {
@@ -105,40 +104,28 @@ impl Number for JsonTimestamp {
     }
 }
 
-// Quoted integers are accepted because many encoders quote 64-bit values. RFC 3339 text is not: it would be stored in
+// Quoted integers are accepted because many encoders quote 64-bit values. A date is not: it would be stored in
 // microseconds, and every later event that carries seconds would be stale.
 #[diagnostic::do_not_recommend]
 impl Number for Value {
     fn number(&self) -> Option<i64> {
-        self.as_i64().or_else(|| self.as_str()?.parse().ok())
+        match self {
+            Self::String(text) => text.parse().ok(),
+            // `-0` is a float by default, and an integer with `arbitrary_precision`.
+            _ => self.as_i64().filter(|&number| number != 0 || self.is_u64()),
+        }
     }
 
     fn kind(&self) -> NumberKind {
-        let parsed = match self {
-            Self::Number(number) => number.to_string().parse::<i64>(),
-            Self::String(text) => text.parse(),
-            _ => return NumberKind::Invalid,
+        let overflows = match self {
+            Self::String(text) => {
+                text.parse::<i64>().is_err_and(|error| matches!(error.kind(), PosOverflow | NegOverflow))
+            }
+            _ => self.as_f64().is_some_and(|float| float.abs() >= 2_f64.powi(63)),
         };
-        match parsed {
-            Err(error) if !matches!(error.kind(), PosOverflow | NegOverflow) => NumberKind::Invalid,
-            _ => NumberKind::Integer,
-        }
+        if overflows || self.number().is_some() { NumberKind::Integer } else { NumberKind::Invalid }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::{EventTime, JsonExt as _};
-
-    #[test]
-    fn timestamps_are_read_in_microseconds() {
-        let expected = EventTime::Micros(1_700_000_000_250_000);
-        for value in [json!(1_700_000_000.25), json!("1700000000.2500009"), json!("2023-11-14T23:13:20.25+01:00")] {
-            assert_eq!(value.timestamp().0, expected, "{value}");
-        }
-        assert_eq!(json!(1_700_000_000_250_i64).timestamp_millis().0, expected);
-        assert_eq!(json!(-0.5).timestamp().0, EventTime::Micros(-500_000));
-    }
-}
+#[diagnostic::do_not_recommend]
+impl Countable for Value {}

@@ -33,6 +33,25 @@ pub trait Number {
     }
 }
 
+/// A [`Number`] that counts messages, so that the next one is known.
+#[diagnostic::on_unimplemented(
+    message = "`consecutive_from` requires an integer `number`, not `{Self}`",
+    label = "expected a version that goes up by one with each message",
+    note = "a timestamp cannot show that a message is missing: use a version, or remove `consecutive_from`"
+)]
+pub trait Countable {}
+
+#[diagnostic::do_not_recommend]
+impl<T: Countable + ?Sized> Countable for &T {}
+
+#[diagnostic::do_not_recommend]
+impl<T: Countable> Countable for Option<T> {}
+
+/// Returns `number`. The call compiles only if it can be used with `consecutive_from`.
+pub fn countable<T: Countable>(number: T) -> T {
+    number
+}
+
 macro_rules! impl_for_integers {
     ($($ty:ty),*) => {$(
         #[diagnostic::do_not_recommend]
@@ -41,6 +60,9 @@ macro_rules! impl_for_integers {
                 i64::try_from(*self).ok()
             }
         }
+
+        #[diagnostic::do_not_recommend]
+        impl Countable for $ty {}
     )*};
 }
 

@@ -22,15 +22,17 @@ pub trait Timestamp {
 
 /// Seconds since 1970-01-01 00:00 UTC, such as Stripe's `created` field.
 ///
-/// With the `serde` feature, it is serialized as a plain integer.
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
+/// With the `serde` feature, it is serialized as a plain integer. Text formats such as JSON may also hold a float or a
+/// quoted number, whose fraction is dropped.
+#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(transparent))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UnixSeconds(pub i64);
 
 /// Milliseconds since 1970-01-01 00:00 UTC, such as a Kafka record's timestamp.
 ///
-/// With the `serde` feature, it is serialized as a plain integer.
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(transparent))]
+/// With the `serde` feature, it is serialized as a plain integer. Text formats such as JSON may also hold a float or a
+/// quoted number, whose fraction is dropped.
+#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(transparent))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UnixMillis(pub i64);
 

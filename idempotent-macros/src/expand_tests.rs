@@ -85,6 +85,7 @@ fn every_option_is_documented() {
         (r#"occurred_at = "event.created""#, "**Occurred at** `event.created`"),
         (r#"sequence(entity = "{event.order}", number = "event.version")"#, "is greater than the last"),
         (r#"sequence(entity = "{event.order}", number = "event.version", ties = "run")"#, "greater than or equal to"),
+        (r#"sequence(entity = "{event.order}", number = "event.n", consecutive_from = 0)"#, "`consecutive_from = 0`"),
         (r#"fingerprint = "{event.cents}""#, "**Fingerprint** `{event.cents}`"),
         ("replay", "**Replay**"),
         (r#"isolation = "repeatable read""#, "**Isolation** repeatable read"),

@@ -32,7 +32,11 @@ pub(super) fn expression(handler: &Handler, options: &Options, registration: Reg
     }
     if let Some(sequence) = &options.sequence {
         let number = field::reference(&sequence.number);
-        claim.extend(quote_spanned!(span=> .number(#number)));
+        claim.extend(if let Some(first) = sequence.consecutive_from {
+            quote_spanned!(span=> .number(#runtime::__private::countable(#number)).consecutive_from(#first))
+        } else {
+            quote_spanned!(span=> .number(#number))
+        });
         if sequence.ties == Ties::Run {
             claim.extend(quote_spanned!(span=> .ties(#runtime::Ties::Run)));
         }

@@ -11,7 +11,7 @@ use syn::{Attribute, FnArg, Pat, PatType, parse_quote_spanned};
 
 use super::attributes::{is_built_in, is_doc_comment};
 use crate::parse::{Function, Template};
-use crate::validate::{Batch, Each, Isolation, Options, Ties};
+use crate::validate::{Batch, Each, Isolation, Options, Sequence, Ties};
 
 pub(super) fn handler_section(attributes: &[Attribute], options: &Options) -> Attribute {
     let span = Span::mixed_site();
@@ -112,18 +112,7 @@ fn describe_claim(options: &Options) -> Vec<String> {
         };
         items.push(format!("- **Occurred at** {}: {effect}.", code(&occurred_at.source)));
     }
-    if let Some(sequence) = &options.sequence {
-        let comparison = match sequence.ties {
-            Ties::Skip => "greater than",
-            Ties::Run => "greater than or equal to (`ties = \"run\"`)",
-        };
-        items.push(format!(
-            "- **Sequence** {}: a message runs only if its {} is {comparison} the last one applied. Otherwise it is \
-             `Outcome::Stale`.",
-            code(&sequence.entity.source),
-            code(&sequence.number.source)
-        ));
-    }
+    items.extend(options.sequence.as_ref().map(describe_sequence));
     if let Some(fingerprint) = &options.fingerprint {
         items.push(format!(
             "- **Fingerprint** {}: reusing a key with different content fails with `Error::FingerprintMismatch`.",
@@ -134,6 +123,26 @@ fn describe_claim(options: &Options) -> Vec<String> {
         items.push("- **Replay**: a duplicate gets the stored return value as `Outcome::Replayed`.".to_owned());
     }
     items
+}
+
+fn describe_sequence(sequence: &Sequence) -> String {
+    let entity = code(&sequence.entity.source);
+    let number = code(&sequence.number.source);
+    if let Some(first) = sequence.consecutive_from {
+        return format!(
+            "- **Sequence** {entity}: every {number} runs once and in order (`consecutive_from = {first}`). A message \
+             that arrives early fails with `Error::SequenceGap` and must be redelivered. A number that was already \
+             applied is skipped, and one below {first} fails with `Error::BelowFirstNumber`."
+        );
+    }
+    let comparison = match sequence.ties {
+        Ties::Skip => "greater than",
+        Ties::Run => "greater than or equal to (`ties = \"run\"`)",
+    };
+    format!(
+        "- **Sequence** {entity}: a message runs only if its {number} is {comparison} the last one applied. Otherwise \
+         it is `Outcome::Stale`."
+    )
 }
 
 /// Lists the options that decide which transaction a message runs in.

@@ -3,7 +3,7 @@
 use proc_macro2::{Ident, TokenStream};
 use syn::ext::IdentExt as _;
 use syn::parse::{ParseStream, Parser as _};
-use syn::{LitStr, Token, parenthesized};
+use syn::{LitInt, LitStr, Token, parenthesized};
 
 use crate::errors::Errors;
 use crate::runtime::Runtime;
@@ -22,6 +22,8 @@ enum Form {
     Flag,
     /// `name = "text"`
     String,
+    /// `name = 1`
+    Integer,
     /// `name = path`
     Path,
     /// `name(option, …)`
@@ -57,6 +59,7 @@ const SEQUENCE_OPTIONS: &[Syntax] = &[
     Syntax { name: "entity", form: Form::String, example: r#"entity = "{order.id}""# },
     Syntax { name: "number", form: Form::String, example: r#"number = "order.version""# },
     Syntax { name: "ties", form: Form::String, example: r#"ties = "run""# },
+    Syntax { name: "consecutive_from", form: Form::Integer, example: "consecutive_from = 1" },
 ];
 
 const BATCH_OPTIONS: &[Syntax] = &[
@@ -73,6 +76,7 @@ pub(crate) struct Arguments {
     /// Every option that was given, including those whose value is malformed.
     names: Vec<Ident>,
     values: Vec<(&'static str, LitStr)>,
+    integers: Vec<(&'static str, i64)>,
 }
 
 impl Arguments {
@@ -94,6 +98,10 @@ impl Arguments {
 
     pub(crate) fn value(&self, option: &str) -> Option<&LitStr> {
         self.values.iter().find(|(name, _)| *name == option).map(|(_, value)| value)
+    }
+
+    pub(crate) fn integer(&self, option: &str) -> Option<i64> {
+        self.integers.iter().find(|(name, _)| *name == option).map(|(_, value)| *value)
     }
 
     fn parse_list(&mut self, tokens: TokenStream, known: &[Syntax], errors: &mut Errors) {
@@ -136,6 +144,14 @@ impl Arguments {
             Form::String => {
                 input.parse::<Token![=]>()?;
                 self.values.push((syntax.name, input.parse()?));
+            }
+            Form::Integer => {
+                input.parse::<Token![=]>()?;
+                let literal: LitInt = input.parse()?;
+                match literal.base10_parse() {
+                    Ok(value) => self.integers.push((syntax.name, value)),
+                    Err(_) => errors.report(literal, format!("`{}` must fit `i64`", syntax.name)),
+                }
             }
             Form::Path => {
                 input.parse::<Token![=]>()?;

@@ -13,5 +13,5 @@ mod transaction;
 pub(crate) use batch::Batch;
 pub(crate) use each::Each;
 pub(crate) use handler::{Handler, MutableVariable, Parameter};
-pub(crate) use options::{Isolation, Options, Ties};
+pub(crate) use options::{Isolation, Options, Sequence, Ties};
 pub(crate) use transaction::pool_name;

@@ -14,7 +14,7 @@ use crate::runtime::Runtime;
 
 /// The options that share the last column of the catalog. Users keep snapshots of it, so the order is fixed.
 const CATALOG_OPTIONS: &[&str] =
-    &["occurred_at", "number", "ties", "replay", "each", "isolation", "wait", "join", "batch"];
+    &["occurred_at", "number", "ties", "consecutive_from", "replay", "each", "isolation", "wait", "join", "batch"];
 
 pub(crate) struct Options {
     pub(crate) runtime: Runtime,
@@ -41,6 +41,7 @@ pub(crate) struct Sequence {
     pub(crate) entity: Template,
     pub(crate) number: Field,
     pub(crate) ties: Ties,
+    pub(crate) consecutive_from: Option<i64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -101,7 +102,7 @@ impl Options {
             errors.report(arguments.value("key"), message);
         }
         // One of the two is enough: offsets share an entity, and the entities of a snapshot share a number.
-        if let Some(Sequence { entity, number, ties: Ties::Skip }) = &self.sequence
+        if let Some(Sequence { entity, number, ties: Ties::Skip, .. }) = &self.sequence
             && !entity.uses(item)
             && number.root != *item
             && !self.sender.as_ref().is_some_and(|sender| sender.uses(item))
@@ -155,7 +156,8 @@ impl Values<'_> {
         let entity = self.template("entity");
         let number = self.field("number");
         let ties = self.parse("ties", parse_ties).unwrap_or(Ties::Skip);
-        Some(Sequence { entity: entity?, number: number?, ties })
+        let consecutive_from = self.arguments.integer("consecutive_from");
+        Some(Sequence { entity: entity?, number: number?, ties, consecutive_from })
     }
 
     fn consumer(&mut self, handler: &Handler, package: &str) -> String {
@@ -217,6 +219,9 @@ fn catalog_text(arguments: &Arguments) -> String {
 }
 
 fn describe(option: &str, arguments: &Arguments) -> String {
+    if let Some(integer) = arguments.integer(option) {
+        return format!("{option} = {integer}");
+    }
     match arguments.value(option) {
         Some(literal) => format!("{option} = {:?}", literal.value()),
         None if option == "batch" => format!("batch({}, {})", describe("name", arguments), describe("over", arguments)),

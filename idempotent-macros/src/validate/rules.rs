@@ -26,6 +26,7 @@ const CONFLICTS: &[Conflict] = &[
 
 pub(super) fn check(arguments: &Arguments, handler: &Handler, errors: &mut Errors) {
     check_key(arguments, handler, errors);
+    check_ties(arguments, errors);
     for Conflict { option, with, reason } in CONFLICTS {
         if arguments.has(option) && arguments.has(with) {
             errors.report(arguments.name(option), format!("`{option}` cannot be used with `{with}`, {reason}"));
@@ -59,7 +60,13 @@ fn check_key(arguments: &Arguments, handler: &Handler, errors: &mut Errors) {
     for option in REQUIRE_KEY.iter().filter_map(|option| arguments.name(option)) {
         errors.report(option, format!("`{option}` requires `key`"));
     }
-    if let Some(ties) = arguments.value("ties").filter(|ties| ties.value() == "run") {
+}
+
+fn check_ties(arguments: &Arguments, errors: &mut Errors) {
+    let Some(ties) = arguments.value("ties").filter(|ties| ties.value() == "run") else { return };
+    if arguments.has("consecutive_from") {
+        errors.report(ties, r#"`ties = "run"` cannot be used with `consecutive_from`, which applies each number once"#);
+    } else if !arguments.has("key") && !arguments.has_unknown {
         errors.report(ties, r#"`ties = "run"` requires `key`, which tells a new message from a redelivery"#);
     }
 }

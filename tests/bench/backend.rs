@@ -8,7 +8,12 @@ pub(crate) const ACCOUNTS: i32 = 1000;
 pub(crate) trait Dialect {
     const TRUNCATE: &str = "TRUNCATE";
     const CREDIT: &str = "UPDATE accounts SET cents = cents + 1 WHERE id = $1";
-    const TOTAL_CENTS: &str = "SELECT sum(cents) FROM accounts";
+    /// Ends an `INSERT` that adds to many accounts.
+    const CREDIT_ALL_END: &str = "ON CONFLICT (id) DO UPDATE SET cents = accounts.cents + excluded.cents";
+    /// Books one side of a transfer.
+    const BOOK: &str = "UPDATE accounts SET cents = cents + $1, bookings = bookings + 1 WHERE id = $2";
+    /// A deposit adds a cent, and a transfer two bookings.
+    const EFFECTS: &str = "SELECT sum(cents) + sum(bookings) / 2 FROM accounts";
     const CLAIM: &str = "INSERT INTO inbox VALUES ('bench.credit', '', $1) ON CONFLICT DO NOTHING";
     const CLAIM_BATCH_START: &str = "INSERT INTO inbox ";
     const CLAIM_BATCH_END: &str = " ON CONFLICT DO NOTHING RETURNING id";
@@ -24,7 +29,9 @@ impl Dialect for Postgres {
 
 impl Dialect for MySql {
     const CREDIT: &str = "UPDATE accounts SET cents = cents + 1 WHERE id = ?";
-    const TOTAL_CENTS: &str = "SELECT CAST(sum(cents) AS signed) FROM accounts";
+    const CREDIT_ALL_END: &str = "ON DUPLICATE KEY UPDATE cents = cents + VALUES(cents)";
+    const BOOK: &str = "UPDATE accounts SET cents = cents + ?, bookings = bookings + 1 WHERE id = ?";
+    const EFFECTS: &str = "SELECT CAST(sum(cents) + sum(bookings) / 2 AS signed) FROM accounts";
     const CLAIM: &str = "INSERT IGNORE INTO inbox VALUES ('bench.credit', '', ?)";
     const CLAIM_BATCH_START: &str = "INSERT IGNORE INTO inbox ";
     const CLAIM_BATCH_END: &str = " RETURNING id";
@@ -46,6 +53,8 @@ pub(crate) trait Backend: idempotent_runtime::Database + Dialect {
     fn fetch_number(pool: &Pool<Self>, sql: &'static str) -> impl Future<Output = Result<i64>> + Send;
 
     fn add_cent(connection: &mut Self::Connection, account: i32) -> impl Future<Output = Result<()>> + Send;
+
+    fn book(connection: &mut Self::Connection, account: i32, cents: i32) -> impl Future<Output = Result<()>> + Send;
 
     /// Inserts a hand-written claim. Returns `true` if it is new.
     fn insert_id(connection: &mut Self::Connection, id: &str) -> impl Future<Output = Result<bool>> + Send;
@@ -69,6 +78,10 @@ macro_rules! impl_backend {
                 sqlx::query(Self::CREDIT).bind(account).execute(connection).await.map(drop)
             }
 
+            async fn book(connection: &mut Self::Connection, account: i32, cents: i32) -> Result<()> {
+                sqlx::query(Self::BOOK).bind(cents).bind(account).execute(connection).await.map(drop)
+            }
+
             async fn insert_id(connection: &mut Self::Connection, id: &str) -> Result<bool> {
                 Ok(sqlx::query(<Self as Dialect>::CLAIM).bind(id).execute(connection).await?.rows_affected() == 1)
             }
@@ -88,13 +101,13 @@ impl_backend!(Postgres);
 impl_backend!(MySql);
 impl_backend!(Sqlite);
 
-/// Creates or empties the tables, so that every trial starts from the same state.
-pub(crate) async fn reset_tables<DB: Backend>(pool: &Pool<DB>) -> Result<()> {
+/// Creates or empties the tables, so that every round starts from the same state.
+pub(crate) async fn reset_tables<DB: Backend>(pool: &Pool<DB>, accounts: i32) -> Result<()> {
     idempotent_runtime::migrate(pool).await?;
     let truncate = DB::TRUNCATE;
-    let accounts = (0..ACCOUNTS).map(|id| format!("({id}, 0)")).collect::<Vec<_>>().join(", ");
+    let accounts = (0..accounts).map(|id| format!("({id}, 0, 0)")).collect::<Vec<_>>().join(", ");
     let sql = format!(
-        "CREATE TABLE IF NOT EXISTS accounts (id integer PRIMARY KEY, cents integer NOT NULL);
+        "CREATE TABLE IF NOT EXISTS accounts (id integer PRIMARY KEY, cents integer NOT NULL, bookings integer);
          CREATE TABLE IF NOT EXISTS inbox (
              consumer varchar(128), sender varchar(128), id varchar(255), PRIMARY KEY (consumer, sender, id)
          );

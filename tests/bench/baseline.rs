@@ -6,15 +6,23 @@ use std::{env, fs};
 
 use crate::Result;
 
-const RELEASE: &str = "ed31c91";
+const RELEASE: &str = "d58148a";
 const SOURCES: &str = env!("CARGO_MANIFEST_DIR");
 
-/// Returns the path of the executable. Shares the target directory, so that dependencies are reused.
-pub(crate) fn build() -> Result<PathBuf> {
-    let repository = Path::new(SOURCES).join("../..");
+pub(crate) fn target_directory() -> Result<PathBuf> {
     let executable = env::current_exe()?;
     let target = executable.ancestors().find(|path| path.ends_with("release")).and_then(Path::parent);
-    let target = target.ok_or("comparing releases needs an optimized build: use `cargo bench`")?;
+    Ok(target.ok_or("this needs an optimized build: use `cargo bench`")?.to_owned())
+}
+
+pub(crate) fn executable() -> Result<PathBuf> {
+    Ok(target_directory()?.join("release/bench-baseline"))
+}
+
+/// Builds [`executable`]. Shares the target directory, so that dependencies are reused.
+pub(crate) fn build() -> Result<()> {
+    let repository = Path::new(SOURCES).join("../..");
+    let target = target_directory()?;
     let release = target.join("tmp").join(RELEASE);
     let package = target.join("tmp/bench-baseline");
     fs::create_dir_all(&release)?;
@@ -22,12 +30,11 @@ pub(crate) fn build() -> Result<PathBuf> {
 
     let archive = release.with_extension("tar");
     run(Command::new("git").args(["archive", RELEASE, "--output"]).arg(&archive).current_dir(&repository))
-        .map_err(|error| format!("{error}\nThe group `release` needs a clone that contains commit {RELEASE}."))?;
+        .map_err(|error| format!("{error}\nUse a clone that contains commit {RELEASE}, or pass --no-baseline."))?;
     run(Command::new("tar").arg("-xf").arg(&archive).current_dir(&release))?;
     fs::write(package.join("Cargo.toml"), manifest()?)?;
     fs::copy(repository.join("Cargo.lock"), package.join("Cargo.lock"))?;
-    run(Command::new(env!("CARGO")).args(["build", "--release", "--target-dir"]).arg(target).current_dir(&package))?;
-    Ok(target.join("release/bench-baseline"))
+    run(Command::new(env!("CARGO")).args(["build", "--release", "--target-dir"]).arg(target).current_dir(&package))
 }
 
 /// Returns a manifest with this package's sources and dependencies, but the previous release's runtime.
@@ -50,9 +57,6 @@ fn manifest() -> Result<String> {
         [[bin]]
         name = 'bench-baseline'
         path = '{SOURCES}/main.rs'
-
-        [features]
-        batch = []
 
         [dependencies]
         {dependencies}"

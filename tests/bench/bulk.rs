@@ -3,51 +3,71 @@
 use std::fs;
 use std::time::Instant;
 
-use idempotent_runtime::{Claim, Outcome};
-use sqlx::Pool;
+use idempotent_runtime::{Claim, Outcome, deliver_batch, replay_batch};
+use sqlx::{Pool, Transaction};
 
 use crate::Result;
-use crate::backend::Backend;
+use crate::backend::{self, ACCOUNTS, Backend};
+use crate::child::{Child, Urls};
 use crate::handlers::random_id;
-use crate::trial::{Bulk, Sample};
+use crate::trial::{Bulk, Sample, Trial};
 
-pub(crate) async fn run<DB: Backend>(pool: &Pool<DB>, kind: Bulk, messages: i64) -> Result<Sample> {
-    deliver(pool, claims("bench.warm-up", kind, 10)).await?;
-    let mut expected = Outcome::Processed(());
+/// Runs each trial once, on empty tables.
+pub(crate) async fn round<DB: Backend>(
+    pool: &Pool<DB>,
+    trials: &[Trial],
+    urls: Urls<'_>,
+) -> Result<Vec<(Trial, Sample)>> {
+    let mut samples = Vec::new();
+    for &trial in trials {
+        backend::reset_tables(pool, ACCOUNTS).await?;
+        let [messages, seconds, kibibytes] = Child::spawn(trial, urls)?.read().await?;
+        samples.push((trial, Sample { messages, seconds, kibibytes }));
+    }
+    Ok(samples)
+}
+
+/// The child's side.
+pub(crate) async fn serve<DB: Backend>(pool: &Pool<DB>, kind: Bulk, messages: i64) -> Result<()> {
+    deliver(pool, kind, claims("bench.warm-up", kind, 10)).await?;
+    let mut expected = "processed";
     if kind == Bulk::RedeliveredOffsets {
         // Store only the last offset. A full first delivery would give this trial a warmer heap than its reference.
-        deliver(pool, vec![Claim::in_sequence("bench.bulk", "topic/0", messages - 1)]).await?;
-        expected = Outcome::Stale;
+        deliver(pool, kind, vec![Claim::in_sequence("bench.bulk", "topic/0", messages - 1)]).await?;
+        expected = "stale";
     }
 
     let memory_before = memory("VmRSS:")?;
     let start = Instant::now();
-    let outcomes = deliver(pool, claims("bench.bulk", kind, messages)).await?;
+    let outcomes = deliver(pool, kind, claims("bench.bulk", kind, messages)).await?;
     let seconds = start.elapsed().as_secs_f64();
     let kibibytes = memory("VmHWM:")? - memory_before;
 
-    assert_eq!(outcomes.iter().filter(|outcome| **outcome == expected).count(), usize::try_from(messages)?);
-    Ok(Sample { messages: messages as f64, seconds, kibibytes })
+    assert_eq!(outcomes.iter().filter(|outcome| outcome.as_str() == expected).count(), usize::try_from(messages)?);
+    println!("{messages} {seconds} {kibibytes}");
+    Ok(())
 }
 
 fn claims(consumer: &'static str, kind: Bulk, count: i64) -> Vec<sqlx::Result<Claim>> {
     let claim = |number| match kind {
-        Bulk::Keys => Claim::new(consumer, random_id()),
+        Bulk::Keys | Bulk::Replay => Claim::new(consumer, random_id()),
         Bulk::Entities => Claim::in_sequence(consumer, random_id(), number),
         Bulk::Offsets | Bulk::RedeliveredOffsets => Claim::in_sequence(consumer, "topic/0", number),
     };
     (0..count).map(claim).collect()
 }
 
-#[cfg(feature = "batch")]
-async fn deliver<DB: Backend>(pool: &Pool<DB>, claims: Vec<sqlx::Result<Claim>>) -> Result<Vec<Outcome<()>>> {
-    let results = idempotent_runtime::deliver_batch(pool, claims, async |_, _| sqlx::Result::<()>::Ok(())).await?;
+async fn deliver<DB: Backend>(
+    pool: &Pool<DB>,
+    kind: Bulk,
+    claims: Vec<sqlx::Result<Claim>>,
+) -> Result<Vec<Outcome<usize>>> {
+    let handler = async |_: &mut Transaction<'_, DB>, index| sqlx::Result::<usize>::Ok(index);
+    let results = match kind {
+        Bulk::Replay => Box::pin(replay_batch(pool, claims, handler)).await?,
+        _ => Box::pin(deliver_batch(pool, claims, handler)).await?,
+    };
     Ok(results.into_iter().collect::<sqlx::Result<_>>()?)
-}
-
-#[cfg(not(feature = "batch"))]
-async fn deliver<DB: Backend>(_: &Pool<DB>, _: Vec<sqlx::Result<Claim>>) -> Result<Vec<Outcome<()>>> {
-    Err("built without the feature `batch`".into())
 }
 
 /// Reads one of Linux's memory counters for this process, in KiB.

@@ -9,7 +9,7 @@ use sqlx::pool::PoolOptions;
 use crate::Result;
 use crate::backend::{self, ACCOUNTS, Backend};
 use crate::engine::{Engine, Instance};
-use crate::handlers::{Credit, credit, random_id};
+use crate::handlers::{Action, Credit, credit, random_id};
 
 const BATCH_SIZE: usize = 1000;
 /// How long deliveries are timed before the purge starts.
@@ -35,7 +35,7 @@ async fn measure<DB: Backend>(engine: Engine, claims: usize) -> Result<()> {
         options = options.after_connect(move |connection, _| Box::pin(DB::run_sql(connection, settings)));
     }
     let pool = options.connect(instance.url()).await?;
-    backend::reset_tables(&pool).await?;
+    backend::reset_tables(&pool, ACCOUNTS).await?;
     fill(&pool, claims).await?;
     let bytes = DB::fetch_number(&pool, DB::TABLE_BYTES).await? as f64 / claims as f64;
 
@@ -72,7 +72,7 @@ async fn p99_until<DB: Backend>(pool: &Pool<DB>, is_done: impl Fn() -> bool) -> 
     let mut latencies = Vec::new();
     while latencies.is_empty() || !is_done() {
         let start = Instant::now();
-        credit(pool, &Credit { id: random_id(), account: fastrand::i32(0..ACCOUNTS), fails: false }).await?;
+        credit(pool, &Credit { id: random_id(), account: fastrand::i32(0..ACCOUNTS), action: Action::Deposit }).await?;
         latencies.push(start.elapsed());
     }
     latencies.sort();

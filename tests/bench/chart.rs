@@ -7,19 +7,24 @@ use crate::report::Samples;
 use crate::trial::{Load, Method, Metric, Setup, Trial, Workload};
 
 const TITLE: &str = "Messages per second, 8 workers, fsync on";
-const BARS: [(&str, Method, Workload); 5] = [
-    ("hand-written, single", Method::HandWritten, Workload::New),
-    ("#[idempotent], single", Method::Single, Workload::New),
-    ("hand-written, batch of 64", Method::HandWrittenBatch, Workload::New),
-    ("#[idempotent], batch of 64", Method::Batch, Workload::New),
-    ("the same, 1% failing", Method::Batch, Workload::Failing),
+/// The label, the method, and the group that measures it.
+const BARS: [(&str, Method, &str); 5] = [
+    ("hand-written, single", Method::HandWritten, "single"),
+    ("#[idempotent], single", Method::Single, "single"),
+    ("hand-written, batch of 64", Method::HandWrittenBatch, "batch"),
+    ("#[idempotent], batch of 64", Method::Batch, "batch"),
+    ("#[idempotent], each of 64", Method::Each, "batch"),
 ];
 const ROW_HEIGHT: usize = 22;
 const BAR_START: f64 = 215.0;
 const LONGEST_BAR: f64 = 470.0;
 
 pub(crate) fn render(results: &[Samples]) -> Result<String> {
-    let rates = results.iter().map(rates).collect::<Option<Vec<_>>>().ok_or("the chart needs a full run")?;
+    let rates = results
+        .iter()
+        .map(rates)
+        .collect::<Option<Vec<_>>>()
+        .ok_or("the chart needs the groups `single` and `batch`")?;
     let highest = rates.iter().flatten().copied().fold(0.0, f64::max);
 
     let mut body = String::new();
@@ -30,7 +35,8 @@ pub(crate) fn render(results: &[Samples]) -> Result<String> {
         for ((label, method, _), rate) in BARS.into_iter().zip(rates) {
             y += ROW_HEIGHT;
             let width = rate / highest * LONGEST_BAR;
-            let color = if matches!(method, Method::Single | Method::Batch) { "#2f6fbd" } else { "#a8b0b9" };
+            let color =
+                if matches!(method, Method::Single | Method::Batch | Method::Each) { "#2f6fbd" } else { "#a8b0b9" };
             writeln!(body, r#"<text x="{}" y="{y}" text-anchor="end">{label}</text>"#, BAR_START - 8.0)?;
             writeln!(body, r#"<rect x="{BAR_START}" y="{}" width="{width:.1}" height="16" fill="{color}"/>"#, y - 13)?;
             writeln!(body, r#"<text x="{:.1}" y="{y}">{rate:.0}</text>"#, BAR_START + width + 6.0)?;
@@ -48,9 +54,7 @@ pub(crate) fn render(results: &[Samples]) -> Result<String> {
 }
 
 fn rates(samples: &Samples) -> Option<Vec<f64>> {
-    let rate = |(_, method, workload)| {
-        let load = Load { method, workload, setup: Setup::Local, workers: 8 };
-        samples.median(Trial::Throughput(load), Metric::MessagesPerSecond)
-    };
+    let load = Load { workload: Workload::New, setup: Setup::Local, workers: 8 };
+    let rate = |(_, method, group)| samples.mean(group, Trial::Throughput(method, load), Metric::MessagesPerSecond);
     BARS.into_iter().map(rate).collect()
 }

@@ -1,6 +1,6 @@
 //! One handler, deduplicated in each of the ways that the benchmark compares.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use idempotency_kit::{IdempotencyExecutor, IdempotencyKey, RedisStore};
@@ -13,8 +13,19 @@ use crate::backend::Backend;
 pub(crate) struct Credit {
     pub(crate) id: String,
     pub(crate) account: i32,
-    /// Makes the handler return `RowNotFound` after its write.
-    pub(crate) fails: bool,
+    pub(crate) action: Action,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Action {
+    Deposit,
+    /// Deposits, and then returns `RowNotFound`.
+    Fail,
+    /// Takes the cent from another account, and then holds both locks for `pause`.
+    Transfer {
+        payer: i32,
+        pause: Duration,
+    },
 }
 
 pub(crate) fn random_id() -> String {
@@ -22,14 +33,37 @@ pub(crate) fn random_id() -> String {
 }
 
 async fn apply<DB: Backend>(tx: &mut Transaction<'_, DB>, event: &Credit) -> sqlx::Result<()> {
-    DB::add_cent(tx, event.account).await?;
-    if event.fails { Err(sqlx::Error::RowNotFound) } else { Ok(()) }
+    match event.action {
+        Action::Deposit => DB::add_cent(tx, event.account).await,
+        Action::Fail => DB::add_cent(tx, event.account).await.and(Err(sqlx::Error::RowNotFound)),
+        Action::Transfer { payer, pause } => {
+            // Locking in order keeps single deliveries free of deadlocks.
+            let mut bookings = [(payer, -1), (event.account, 1)];
+            bookings.sort_unstable();
+            for (account, cents) in bookings {
+                DB::book(tx, account, cents).await?;
+            }
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
+            }
+            Ok(())
+        }
+    }
 }
 
-#[cfg_attr(feature = "batch", idempotent(key = "{event.id}", batch(name = "credit_batch", over = "event")))]
-#[cfg_attr(not(feature = "batch"), idempotent(key = "{event.id}", consumer = "bench.credit"))]
+#[idempotent(key = "{event.id}", consumer = "bench.credit", batch(name = "credit_batch", over = "event"))]
 pub(crate) async fn credit<DB: Backend>(tx: &mut Transaction<'_, DB>, event: &Credit) -> sqlx::Result<()> {
     apply(tx, event).await
+}
+
+#[idempotent(key = "{event.id}", consumer = "bench.each", each = "event in events")]
+pub(crate) async fn credit_each<DB: Backend>(tx: &mut Transaction<'_, DB>, events: Vec<Credit>) -> sqlx::Result<()> {
+    let mut totals = BTreeMap::<i32, i32>::new();
+    for event in &events {
+        *totals.entry(event.account).or_default() += 1;
+    }
+    let rows: Vec<_> = totals.iter().map(|(account, cents)| format!("({account}, {cents}, 0)")).collect();
+    DB::run_sql(tx, &format!("INSERT INTO accounts VALUES {} {}", rows.join(", "), DB::CREDIT_ALL_END)).await
 }
 
 pub(crate) async fn hand_written<DB: Backend>(pool: &Pool<DB>, event: &Credit) -> sqlx::Result<()> {

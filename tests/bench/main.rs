@@ -1,7 +1,7 @@
 //! Compares the library with hand-written SQL and with its previous release. See `docs/benchmarks.md`.
 //!
-//! [`cases`] defines each row of the table as a ratio of two trials. [`rounds`] interleaves the trials and runs each in
-//! a child process, which executes [`throughput`] or [`bulk`]. [`report`] and [`chart`] present the results.
+//! [`cases`] defines each row of the table as a ratio of two trials. [`rounds`] repeats them, and [`throughput`] or
+//! [`bulk`] measures each in a [`child`] process. [`report`] and [`chart`] present the results.
 #![allow(clippy::cast_precision_loss, reason = "counts become rates and ratios")]
 
 mod backend;
@@ -10,88 +10,79 @@ mod bulk;
 mod capacity;
 mod cases;
 mod chart;
+mod child;
 mod engine;
+mod estimate;
 mod handlers;
+mod instructions;
 mod latency;
+mod options;
 mod report;
 mod rounds;
 mod throughput;
 mod trial;
+mod worker;
 
 use std::path::Path;
 use std::process::ExitCode;
 use std::{env, fs};
 
-use crate::engine::Engine;
+use tokio::runtime::{Builder, Runtime};
+
+use crate::options::{Options, Task, USAGE};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-const USAGE: &str = "\
-usage: cargo bench -p bench -- [DATABASE]... [GROUP]... [--rounds=N]
-       cargo bench -p bench -- [DATABASE]... CLAIMS
-
-DATABASE  postgres, mariadb or sqlite
-GROUP     batch, shared, bulk, duplicates, single, release or redis (needs redis-server; runs only if named)
-CLAIMS    fill a table with this many claims, then measure its size and a purge
-
-A run without arguments also writes docs/benchmarks.svg.";
-
-#[tokio::main]
-async fn main() -> ExitCode {
+fn main() -> ExitCode {
     // Cargo appends `--bench`.
     let arguments = env::args().skip(1).filter(|argument| argument != "--bench").collect::<Vec<_>>();
-    let result = match arguments.as_slice() {
-        [flag, index, url] if flag == "--trial" => rounds::run_child(index, url).await,
-        [flag] if flag == "--help" || flag == "-h" => {
-            println!("{USAGE}");
-            Ok(())
-        }
-        arguments => run(arguments).await,
-    };
-    if let Err(error) = result {
+    if let Err(error) = dispatch(&arguments) {
         eprintln!("{error}");
         return ExitCode::FAILURE;
     }
     ExitCode::SUCCESS
 }
 
-async fn run(arguments: &[String]) -> Result<()> {
-    let mut cases = cases::all();
-    let mut engines = Vec::new();
-    let mut groups = Vec::new();
-    let mut round_count = None;
-    let mut claims = None;
-    for argument in arguments {
-        if let Some(engine) = Engine::parse(argument) {
-            engines.push(engine);
-        } else if cases.iter().any(|case| case.group == argument) {
-            groups.push(argument.as_str());
-        } else if let Some(Ok(count @ 1..)) = argument.strip_prefix("--rounds=").map(str::parse::<usize>) {
-            round_count = Some(count);
-        } else if let Ok(count @ 1..) = argument.parse::<usize>() {
-            claims = Some(count);
-        } else {
-            return Err(format!("invalid argument `{argument}`\n\n{USAGE}").into());
+fn dispatch(arguments: &[String]) -> Result<()> {
+    match arguments {
+        [flag, trial, url] if flag == "--trial" => Runtime::new()?.block_on(child::run(trial, url, None)),
+        [flag, trial, url, deliveries] if flag == "--trial" => {
+            // Idle threads that look for work would add a varying number of instructions.
+            let runtime = Builder::new_current_thread().enable_all().build()?;
+            runtime.block_on(child::run(trial, url, Some(deliveries.parse()?)))
         }
+        [flag] if flag == "--help" || flag == "-h" => {
+            println!("{USAGE}");
+            Ok(())
+        }
+        arguments => Runtime::new()?.block_on(run(Options::parse(arguments)?)),
     }
-    if engines.is_empty() {
-        engines.extend(Engine::ALL);
-    }
-    if let Some(claims) = claims {
-        return capacity::run(&engines, claims).await;
-    }
-    cases.retain(|case| if groups.is_empty() { case.group != "redis" } else { groups.contains(&case.group) });
+}
 
-    let mut results = Vec::new();
-    for engine in engines {
-        let samples = rounds::measure(engine, &cases, round_count).await?;
-        report::print_details(&cases, &samples);
-        results.push(samples);
+async fn run(options: Options) -> Result<()> {
+    if options.with_baseline {
+        baseline::build()?;
     }
-    report::print_table(&cases, &results);
-    if arguments.is_empty() {
+    match options.task {
+        Task::Ratios => Box::pin(measure_ratios(&options)).await,
+        Task::Instructions => Box::pin(instructions::run(&options.engines, options.with_baseline)).await,
+        Task::Capacity { claims } => capacity::run(&options.engines, claims).await,
+    }
+}
+
+async fn measure_ratios(options: &Options) -> Result<()> {
+    let mut results = Vec::new();
+    for &engine in &options.engines {
+        results.push(rounds::measure(engine, &options.groups, options.rounds).await?);
+    }
+    report::print_table(&options.groups, &results);
+    let failures: Vec<_> = results.iter().flat_map(|samples| samples.failures.clone()).collect();
+    for failure in &failures {
+        eprintln!("{failure}");
+    }
+    if options.writes_chart {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/benchmarks.svg");
         fs::write(path, chart::render(&results)?)?;
     }
-    Ok(())
+    if failures.is_empty() { Ok(()) } else { Err("some comparisons failed".into()) }
 }

@@ -1,85 +1,88 @@
 //! Summarizes samples as text.
 
-use crate::cases::{Case, Ratio};
+use crate::Result;
+use crate::cases::{Case, Group, Ratio};
 use crate::engine::Engine;
+use crate::estimate::Estimate;
 use crate::trial::{Metric, Sample, Trial};
 
 /// All samples of one database, in the order they were taken.
 pub(crate) struct Samples {
     pub(crate) engine: Engine,
-    samples: Vec<(Trial, Sample)>,
+    /// The errors of the comparisons that have no samples.
+    pub(crate) failures: Vec<String>,
+    entries: Vec<Entry>,
+}
+
+struct Entry {
+    group: &'static str,
+    trial: Trial,
+    sample: Sample,
 }
 
 impl Samples {
     pub(crate) fn new(engine: Engine) -> Self {
-        Self { engine, samples: Vec::new() }
+        Self { engine, failures: Vec::new(), entries: Vec::new() }
     }
 
-    pub(crate) fn push(&mut self, trial: Trial, sample: Sample) {
-        self.samples.push((trial, sample));
+    pub(crate) fn record(&mut self, group: &Group, result: Result<Vec<(Trial, Sample)>>) {
+        let entry = |(trial, sample)| Entry { group: group.name, trial, sample };
+        match result {
+            Ok(samples) => self.entries.extend(samples.into_iter().map(entry)),
+            Err(error) => self.failures.push(format!("{}: {error}", self.engine.name())),
+        }
     }
 
-    pub(crate) fn median(&self, trial: Trial, metric: Metric) -> Option<f64> {
-        Summary::of(self.values(trial, metric)).map(|summary| summary.median)
+    pub(crate) fn mean(&self, group: &str, trial: Trial, metric: Metric) -> Option<f64> {
+        Estimate::of(self.values(group, trial, metric)).map(|estimate| estimate.mean)
+    }
+
+    /// Prints the confidence interval and the absolute values behind each ratio to standard error.
+    pub(crate) fn print_details(&self, group: &Group) {
+        for case in &group.cases {
+            eprintln!("  {}", case.label);
+            for ratio in &case.ratios {
+                if let Some(estimate) = self.ratio(group, ratio)
+                    && let Some(subject) = self.mean(group.name, ratio.subject, ratio.metric)
+                    && let Some(reference) = self.mean(group.name, ratio.reference, ratio.metric)
+                {
+                    eprintln!("    {estimate}, {subject:.0} against {reference:.0} {:?}", ratio.metric);
+                } else {
+                    eprintln!("    n/a");
+                }
+            }
+        }
     }
 
     /// Divides within each round, which cancels drift in the machine's speed.
-    fn ratio(&self, ratio: &Ratio) -> Option<Summary> {
-        let pairs = self.values(ratio.subject, ratio.metric).zip(self.values(ratio.reference, ratio.metric));
-        Summary::of(pairs.map(|(subject, reference)| subject / reference))
+    fn ratio(&self, group: &Group, ratio: &Ratio) -> Option<Estimate> {
+        let values = |trial| self.values(group.name, trial, ratio.metric);
+        Estimate::of(values(ratio.subject).zip(values(ratio.reference)).map(|(subject, reference)| subject / reference))
     }
 
-    fn values(&self, trial: Trial, metric: Metric) -> impl Iterator<Item = f64> {
-        self.samples.iter().filter(move |(other, _)| *other == trial).map(move |(_, sample)| sample.get(metric))
+    fn values(&self, group: &str, trial: Trial, metric: Metric) -> impl Iterator<Item = f64> {
+        let entries = self.entries.iter().filter(move |entry| entry.group == group && entry.trial == trial);
+        entries.map(move |entry| entry.sample.get(metric))
     }
-}
 
-struct Summary {
-    min: f64,
-    median: f64,
-    max: f64,
-}
-
-impl Summary {
-    fn of(values: impl Iterator<Item = f64>) -> Option<Self> {
-        let mut values = values.collect::<Vec<_>>();
-        values.sort_by(f64::total_cmp);
-        let last = values.len().checked_sub(1)?;
-        let median = f64::midpoint(values[last / 2], values[last.div_ceil(2)]);
-        Some(Self { min: values[0], median, max: values[last] })
+    fn cell(&self, group: &Group, case: &Case) -> String {
+        let means = case.ratios.iter().map(|ratio| {
+            let mean = self.ratio(group, ratio)?.mean;
+            Some(if mean < 2.0 { format!("{mean:.2}") } else { format!("{mean:.1}") })
+        });
+        means.collect::<Option<Vec<_>>>().map_or_else(|| "n/a".to_owned(), |means| means.join(" / "))
     }
 }
 
-/// Prints the Markdown table for `docs/benchmarks.md`.
-pub(crate) fn print_table(cases: &[Case], results: &[Samples]) {
+/// Prints the Markdown table for `docs/benchmarks.md`. Comparisons with the previous release come last.
+pub(crate) fn print_table(groups: &[Group], results: &[Samples]) {
     let names = results.iter().map(|samples| samples.engine.name()).collect::<Vec<_>>();
     println!("| ratio (1 worker / 8 workers, unless noted) | {} |", names.join(" | "));
     println!("|---|{}", "---|".repeat(results.len()));
-    for case in cases {
-        let cells = results.iter().map(|samples| cell(case, samples)).collect::<Vec<_>>();
+    let mut rows: Vec<_> = groups.iter().flat_map(|group| group.cases.iter().map(move |case| (group, case))).collect();
+    rows.sort_by_key(|(_, case)| case.needs_baseline());
+    for (group, case) in rows {
+        let cells = results.iter().map(|samples| samples.cell(group, case)).collect::<Vec<_>>();
         println!("| {} | {} |", case.label, cells.join(" | "));
-    }
-}
-
-fn cell(case: &Case, samples: &Samples) -> String {
-    let medians = case.ratios.iter().map(|ratio| {
-        let median = samples.ratio(ratio)?.median;
-        Some(if median < 2.0 { format!("{median:.2}") } else { format!("{median:.1}") })
-    });
-    medians.collect::<Option<Vec<_>>>().map_or_else(|| "n/a".to_owned(), |medians| medians.join(" / "))
-}
-
-/// Prints the range and the absolute values behind each ratio to standard error.
-pub(crate) fn print_details(cases: &[Case], samples: &Samples) {
-    for case in cases {
-        for ratio in &case.ratios {
-            if let Some(Summary { min, median, max }) = samples.ratio(ratio)
-                && let Some(subject) = samples.median(ratio.subject, ratio.metric)
-                && let Some(reference) = samples.median(ratio.reference, ratio.metric)
-            {
-                let absolute = format!("{subject:.0} against {reference:.0} {:?}", ratio.metric);
-                eprintln!("  {}: {median:.2} ({min:.2} to {max:.2}), {absolute}", case.label);
-            }
-        }
     }
 }

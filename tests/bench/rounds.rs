@@ -1,100 +1,76 @@
-//! Runs trials in interleaved rounds.
+//! Starts the servers, and repeats each comparison in rounds.
 //!
-//! Each trial gets a new process. That treats the previous release, which is a separate executable, like every other
-//! method, and makes peak memory measurable.
+//! Every round has new processes, empty tables and a random order, so that rounds are independent samples.
 
-use std::env;
-use std::num::ParseFloatError;
-use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use servers::Server;
+use sqlx::Pool;
 
-use crate::backend::{self, Backend};
-use crate::cases::{self, Case};
+use crate::backend::Backend;
+use crate::cases::{Group, Timing};
+use crate::child::Urls;
 use crate::engine::{Engine, Instance};
 use crate::report::Samples;
 use crate::trial::{Method, Sample, Setup, Trial};
-use crate::{Result, baseline, bulk, latency, throughput};
+use crate::{Result, bulk, latency, throughput};
 
-/// No round starts that is expected to end later than this, which keeps a full run under six minutes.
-const TIME_PER_ENGINE: Duration = Duration::from_secs(110);
-const MAX_ROUNDS: usize = 15;
+const MIN_ROUNDS: u32 = 3;
 
-/// Runs the given number of rounds, or as many as fit in [`TIME_PER_ENGINE`].
-pub(crate) async fn measure(engine: Engine, cases: &[Case], rounds: Option<usize>) -> Result<Samples> {
-    let mut trials = cases::trials(cases);
-    trials.retain(|trial| match trial.setup() {
-        Setup::Local => true,
-        Setup::Remote => engine != Engine::Sqlite,
-        Setup::BinaryLog => engine == Engine::MariaDb,
-    });
-    let needs = |method| trials.iter().any(|trial| trial.uses(method));
-    let previous_release = needs(Method::PreviousRelease).then(baseline::build).transpose()?;
-    let redis = if needs(Method::Redis) { Some(Server::redis().await) } else { None };
+/// Runs the given number of rounds of each comparison, or as many as fit in its budget.
+pub(crate) async fn measure(engine: Engine, groups: &[Group], rounds: Option<u32>) -> Result<Samples> {
+    let trials: Vec<_> = groups.iter().flat_map(Group::comparisons).flatten().collect();
+    let needs_redis = trials.iter().any(|trial| trial.uses(Method::Redis));
+    let needs_binary_log = engine == Engine::MariaDb && trials.iter().any(|trial| trial.setup() == Setup::BinaryLog);
+
     let local = Instance::start(engine).await;
     let remote = (engine != Engine::Sqlite).then(|| latency::start_proxy(local.url())).transpose()?;
-    let needs_binary_log = trials.iter().any(|trial| trial.setup() == Setup::BinaryLog);
+    let redis = if needs_redis { Some(Server::redis().await) } else { None };
     let binary_log = if needs_binary_log { Some(Instance::mariadb_with_binary_log().await) } else { None };
 
     let mut samples = Samples::new(engine);
-    let start = Instant::now();
-    for round in 1..=rounds.unwrap_or(MAX_ROUNDS) {
-        let round_start = Instant::now();
-        for &trial in &trials {
-            let mut command = match &previous_release {
-                Some(program) if trial.uses(Method::PreviousRelease) => Command::new(program),
-                _ => Command::new(env::current_exe()?),
+    for group in groups {
+        let start = Instant::now();
+        for trials in group.comparisons() {
+            let database = match trials[0].setup() {
+                Setup::Local => Some(local.url()),
+                Setup::Remote => remote.as_deref(),
+                Setup::BinaryLog => binary_log.as_ref().map(Instance::url),
             };
-            if let Some(redis) = &redis {
-                command.env(throughput::REDIS_URL, redis.url());
-            }
-            let url = match trial.setup() {
-                Setup::Local => local.url(),
-                Setup::Remote => remote.as_deref().expect("started above"),
-                Setup::BinaryLog => binary_log.as_ref().expect("started above").url(),
+            let Some(database) = database else { continue };
+            let urls = Urls { database, redis: redis.as_ref().map(Server::url) };
+            let result = match engine {
+                Engine::Postgres => repeat::<sqlx::Postgres>(trials, urls, group.timing, rounds).await,
+                Engine::MariaDb => repeat::<sqlx::MySql>(trials, urls, group.timing, rounds).await,
+                Engine::Sqlite => repeat::<sqlx::Sqlite>(trials, urls, group.timing, rounds).await,
             };
-            samples.push(trial, spawn_child(command, trial, url)?);
+            samples.record(group, result);
         }
-        eprintln!("{}: round {round} took {:.1?}", engine.name(), round_start.elapsed());
-        if rounds.is_none() && start.elapsed() + round_start.elapsed() > TIME_PER_ENGINE {
-            break;
-        }
-        // Alternate the order, so that neither side of a ratio always runs first.
-        trials.reverse();
+        eprintln!("{}, {} ({:.0?})", engine.name(), group.name, start.elapsed());
+        samples.print_details(group);
     }
     Ok(samples)
 }
 
-fn spawn_child(mut command: Command, trial: Trial, url: &str) -> Result<Sample> {
-    let index = cases::trials(&cases::all()).iter().position(|other| *other == trial).ok_or("unknown trial")?;
-    let output = command.args(["--trial", &index.to_string(), url]).stderr(Stdio::inherit()).output()?;
-    let numbers: std::result::Result<Vec<f64>, ParseFloatError> =
-        String::from_utf8(output.stdout)?.split_whitespace().map(str::parse).collect();
-    match numbers?[..] {
-        [messages, seconds, kibibytes] if output.status.success() => Ok(Sample { messages, seconds, kibibytes }),
-        _ => Err(format!("{trial:?} failed: {}", output.status).into()),
+async fn repeat<DB: Backend>(
+    mut trials: Vec<Trial>,
+    urls: Urls<'_>,
+    timing: Timing,
+    rounds: Option<u32>,
+) -> Result<Vec<(Trial, Sample)>> {
+    let pool = Pool::<DB>::connect(urls.database).await?;
+    let mut samples = Vec::new();
+    let start = Instant::now();
+    for round in 1..=rounds.unwrap_or(u32::MAX) {
+        fastrand::shuffle(&mut trials);
+        samples.extend(match trials[0] {
+            Trial::Throughput(_, load) => Box::pin(throughput::round(&pool, &trials, urls, load, timing)).await?,
+            Trial::Bulk(..) => Box::pin(bulk::round(&pool, &trials, urls)).await?,
+        });
+        let end_of_next_round = start.elapsed() / round * (round + 1);
+        if rounds.is_none() && round >= MIN_ROUNDS && end_of_next_round > timing.budget {
+            break;
+        }
     }
-}
-
-/// Runs one trial in this process and prints its sample for the parent.
-pub(crate) async fn run_child(index: &str, url: &str) -> Result<()> {
-    let trial = *cases::trials(&cases::all()).get(index.parse::<usize>()?).ok_or("unknown trial")?;
-    let sample = match url.split(':').next() {
-        Some("postgres") => Box::pin(run_trial::<sqlx::Postgres>(trial, url)).await?,
-        Some("mysql") => Box::pin(run_trial::<sqlx::MySql>(trial, url)).await?,
-        _ => Box::pin(run_trial::<sqlx::Sqlite>(trial, url)).await?,
-    };
-    println!("{} {} {}", sample.messages, sample.seconds, sample.kibibytes);
-    Ok(())
-}
-
-async fn run_trial<DB: Backend>(trial: Trial, url: &str) -> Result<Sample> {
-    // Every method uses sqlx's default pool settings.
-    let pool = sqlx::Pool::<DB>::connect(url).await?;
-    backend::reset_tables(&pool).await?;
-    match trial {
-        Trial::Throughput(load) => throughput::run(&pool, load).await,
-        Trial::Bulk(kind, messages) => bulk::run(&pool, kind, messages).await,
-    }
+    Ok(samples)
 }

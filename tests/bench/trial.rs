@@ -1,16 +1,20 @@
 //! Describes a single measurement.
 
+use std::ops::AddAssign;
+use std::time::Duration;
+
+use crate::backend::ACCOUNTS;
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Trial {
     /// Workers deliver messages for a fixed time.
-    Throughput(Load),
+    Throughput(Method, Load),
     /// One call delivers this many messages to an empty handler.
     Bulk(Bulk, i64),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Load {
-    pub(crate) method: Method,
     pub(crate) workload: Workload,
     pub(crate) setup: Setup,
     pub(crate) workers: u16,
@@ -20,10 +24,13 @@ pub(crate) struct Load {
 pub(crate) enum Method {
     Single,
     Batch,
+    /// `each`, with one statement for all messages.
+    Each,
     HandWritten,
     HandWrittenBatch,
     /// [`Method::Single`], built against the previous release.
-    PreviousRelease,
+    BaselineSingle,
+    BaselineBatch,
     /// `idempotency-kit`.
     Redis,
 }
@@ -32,13 +39,18 @@ pub(crate) enum Method {
 pub(crate) enum Workload {
     /// New messages. Each worker has its own accounts, as with a partitioned stream.
     New,
-    /// Like `New`, but one handler in a hundred fails after its write.
-    Failing,
+    /// Like `New`, but messages fail at random after their write.
+    Failing {
+        percent: u8,
+    },
     Duplicates,
-    /// All workers update the same accounts in random order.
-    Shared,
-    /// Like `Shared`, with each batch sorted by account.
+    /// All workers credit the same 100 accounts, and sort each batch by account.
     SharedSorted,
+    /// Transfers between two random accounts. The handler holds both locks for `pause`.
+    Transfers {
+        accounts: i32,
+        pause: Duration,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -53,6 +65,8 @@ pub(crate) enum Setup {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Bulk {
     Keys,
+    /// Keys, with a value stored for each.
+    Replay,
     /// One message for each entity.
     Entities,
     /// Consecutive numbers of one entity.
@@ -60,7 +74,7 @@ pub(crate) enum Bulk {
     RedeliveredOffsets,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Sample {
     pub(crate) messages: f64,
     pub(crate) seconds: f64,
@@ -85,15 +99,41 @@ impl Sample {
     }
 }
 
+impl AddAssign for Sample {
+    fn add_assign(&mut self, other: Self) {
+        self.messages += other.messages;
+        self.seconds += other.seconds;
+    }
+}
+
 impl Trial {
     pub(crate) fn setup(self) -> Setup {
         match self {
-            Self::Throughput(load) => load.setup,
+            Self::Throughput(_, load) => load.setup,
             Self::Bulk(..) => Setup::Local,
         }
     }
 
     pub(crate) fn uses(self, method: Method) -> bool {
-        matches!(self, Self::Throughput(load) if load.method == method)
+        matches!(self, Self::Throughput(own, _) if own == method)
+    }
+
+    pub(crate) fn is_baseline(self) -> bool {
+        self.uses(Method::BaselineSingle) || self.uses(Method::BaselineBatch)
+    }
+}
+
+impl Load {
+    /// How many processes the workers are divided among.
+    pub(crate) fn processes(self) -> u16 {
+        if matches!(self.workload, Workload::Transfers { .. }) { 2 } else { 1 }
+    }
+
+    /// The size of the accounts table.
+    pub(crate) fn accounts(self) -> i32 {
+        match self.workload {
+            Workload::Transfers { accounts, .. } => accounts.max(ACCOUNTS),
+            _ => ACCOUNTS,
+        }
     }
 }

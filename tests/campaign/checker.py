@@ -8,8 +8,9 @@ from urllib.parse import urlsplit
 
 # These mirror message.rs. Ids from MESSAGES upwards are poison messages, which always fail.
 MESSAGES = 1000
-KINDS = 6
+KINDS = 7
 SEQUENCE_KINDS = (1, 4)
+COVERED_KIND = 6
 NO_MESSAGE = -1
 
 
@@ -58,6 +59,7 @@ def check(url: str, log: list[Event]) -> Iterator[Violation]:
     yield from check_effects(url, effects)
     yield from check_acknowledgements(log, effects)
     yield from check_order(url, log, effects)
+    yield from check_ledger(url, effects)
     yield from check_callers(url, log)
     for event in log:
         if event.kind == "unexpected-exit":
@@ -126,6 +128,25 @@ def check_order(url: str, log: list[Event], effects: list[Effect]) -> Iterator[V
                     failed.add(entity)
                 elif result == "processed" and entity in failed:
                     yield Violation(event.message, f"its batch continued past a failure of entity {entity}")
+
+
+def check_ledger(url: str, effects: list[Effect]) -> Iterator[Violation]:
+    """Replays the ledger. An account's entries are written under its lock, so their ids give their order."""
+    debits = query(url, "SELECT id, balance_read FROM ledger WHERE balance_read IS NOT NULL")
+    balances_read = {entry: balance for entry, balance in debits}
+    balances: Counter[int] = Counter()
+    entries: Counter[int] = Counter()
+    for entry, message, account, cents in query(url, "SELECT id, message, account, cents FROM ledger ORDER BY id"):
+        if entry in balances_read and balances_read[entry] != balances[account]:
+            yield Violation(message, f"read {balances_read[entry]} while account {account} held {balances[account]}")
+        balances[account] += cents
+        entries[message] += 1
+        if cents < 0 and balances[account] < 0:
+            yield Violation(message, f"overdrew account {account} to {balances[account]}")
+
+    for effect in effects:
+        if effect.message % KINDS == COVERED_KIND and entries[effect.message] != 2:
+            yield Violation(effect.message, f"{entries[effect.message]} ledger entries instead of 2")
 
 
 def check_callers(url: str, log: list[Event]) -> Iterator[Violation]:

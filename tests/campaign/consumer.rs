@@ -12,9 +12,10 @@ use tokio::time::{sleep, timeout};
 use crate::ROUND;
 use crate::handlers::{self, Backend};
 use crate::log::Log;
-use crate::message::{Kind, MESSAGES, Message};
+use crate::message::{KINDS, Kind, MESSAGES, Message};
 
 const WORKERS: usize = 7;
+const BURST: u32 = 50;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Phase {
@@ -61,13 +62,16 @@ impl<DB: Backend> Consumer<'_, DB> {
         loop {
             let newest = self.log.elapsed().as_millis() * u128::from(MESSAGES) / ROUND.as_millis();
             let newest = u32::try_from(newest).unwrap_or(u32::MAX).min(MESSAGES - 1);
-            self.deliver(newest.saturating_sub(fastrand::u32(..50))).await;
+            // Messages arrive in bursts, so that a batch often has several new ones and competes with other batches.
+            let newest = newest.next_multiple_of(BURST).min(MESSAGES - 1);
+            self.deliver(newest.saturating_sub(fastrand::u32(..BURST))).await;
             sleep(Duration::from_millis(fastrand::u64(..30))).await;
         }
     }
 
     async fn drain(&self, worker: usize) {
-        for id in (0..MESSAGES).skip(worker).step_by(WORKERS) {
+        // Each worker takes messages of every kind.
+        for id in (0..MESSAGES).filter(|id| (id / KINDS) as usize % WORKERS == worker) {
             while !self.deliver(id).await {}
         }
     }
@@ -104,7 +108,7 @@ impl<DB: Backend> Consumer<'_, DB> {
             acknowledged |= message.id == id && result.is_ok();
             summary.push(format!("{}:{}", message.payer, result.as_ref().map_or("failed", Outcome::as_str)));
         }
-        if let Kind::Batch | Kind::SequenceBatch = message.kind() {
+        if let (Kind::Batch | Kind::SequenceBatch, _) | (Kind::Covered, 2..) = (message.kind(), messages.len()) {
             self.log.write(id, format!("batch {}", summary.join(" ")));
         }
         acknowledged
@@ -118,6 +122,8 @@ impl<DB: Backend> Consumer<'_, DB> {
             Kind::Batch if fastrand::u8(..4) == 0 => {
                 messages.insert(fastrand::usize(..=messages.len()), Message::poison(self.seed));
             }
+            Kind::Covered if fastrand::u8(..3) == 0 => return vec![message],
+            Kind::Covered => return message.with_fixed_group(self.seed),
             Kind::Batch | Kind::Each => {}
         }
         messages
@@ -131,6 +137,8 @@ impl<DB: Backend> Consumer<'_, DB> {
             Kind::Sequence => vec![self.maybe_cancel(handlers::in_order(pool, first, log)).await?],
             Kind::Join => vec![self.join(first).await?],
             Kind::Each => self.maybe_cancel(handlers::each(pool, messages.to_vec(), log)).await?.outcomes,
+            Kind::Covered if messages.len() == 1 => vec![self.maybe_cancel(handlers::covered(pool, first, log)).await?],
+            Kind::Covered => return self.maybe_cancel(handlers::covered_batch(pool, messages, log)).await,
             Kind::Batch => return self.maybe_cancel(handlers::transfer_batch(pool, messages, log)).await,
             Kind::SequenceBatch => return self.maybe_cancel(handlers::in_order_batch(pool, messages, log)).await,
         };

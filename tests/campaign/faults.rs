@@ -60,7 +60,12 @@ async fn create_tables(engine: &str, url: &str) -> sqlx::Result<()> {
         "CREATE TABLE effects (id {serial} PRIMARY KEY, run bigint, message int, payer int, payee int, cents int);
          CREATE TABLE callers (id bigint);
          CREATE TABLE accounts (id int PRIMARY KEY, cents int NOT NULL);
-         INSERT INTO accounts VALUES (0, 0), (1, 0), (2, 0), (3, 0), (4, 0), (5, 0), (6, 0), (7, 0)"
+         INSERT INTO accounts VALUES (0, 0), (1, 0), (2, 0), (3, 0), (4, 0), (5, 0), (6, 0), (7, 0);
+         CREATE TABLE ledger (id {serial} PRIMARY KEY, message int, account int, cents bigint, balance_read bigint);
+         CREATE INDEX ledger_account ON ledger (account);
+         CREATE TABLE ledger_locks (account int PRIMARY KEY, version int);
+         INSERT INTO ledger (message, account, cents) SELECT -1, id, 100 FROM accounts;
+         INSERT INTO ledger_locks SELECT id, 0 FROM accounts"
     );
     sqlx::any::install_default_drivers();
     let mut connection = AnyConnection::connect(url).await?;

@@ -1,9 +1,9 @@
-//! One handler body under each of the attribute's delivery modes.
+//! One handler body under each of the attribute's delivery modes, and one that depends on what it reads.
 
 use std::time::Duration;
 
 use idempotent_runtime::{Database, idempotent};
-use sqlx::{AssertSqlSafe, Executor, Transaction};
+use sqlx::{AssertSqlSafe, Executor, FromRow, Transaction};
 use tokio::time::sleep;
 
 use crate::log::Log;
@@ -12,14 +12,22 @@ use crate::message::{Kind, Message};
 /// Runs SQL on any database, so that callers need not repeat sqlx's `Executor` bound.
 pub(crate) trait Backend: Database {
     async fn run_sql(connection: &mut Self::Connection, sql: String) -> sqlx::Result<()>;
+
+    async fn fetch_numbers(connection: &mut Self::Connection, sql: String) -> sqlx::Result<Vec<i64>>;
 }
 
 impl<DB: Database> Backend for DB
 where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
+    for<'r> (i64,): FromRow<'r, DB::Row>,
 {
     async fn run_sql(connection: &mut Self::Connection, sql: String) -> sqlx::Result<()> {
         connection.execute(AssertSqlSafe(sql)).await.map(drop)
+    }
+
+    async fn fetch_numbers(connection: &mut Self::Connection, sql: String) -> sqlx::Result<Vec<i64>> {
+        let rows = connection.fetch_all(AssertSqlSafe(sql)).await?;
+        rows.iter().map(|row| <(i64,)>::from_row(row).map(|(number,)| number)).collect()
     }
 }
 
@@ -95,4 +103,32 @@ pub(crate) async fn joined<DB: Backend>(
     log: &Log,
 ) -> sqlx::Result<()> {
     apply(tx, message, log).await
+}
+
+/// Locks both accounts, sums the payer's ledger, and books the transfer if it is covered.
+///
+/// The ledger is separate from the balances that the other handlers change, so the recorded effect moves no cents.
+#[idempotent(key = "{message.id}", retention = "1h", batch(name = "covered_batch", over = "message"))]
+pub(crate) async fn covered<DB: Backend>(
+    tx: &mut Transaction<'_, DB>,
+    message: &Message,
+    log: &Log,
+) -> sqlx::Result<()> {
+    let Message { id, payer, payee, cents } = *message;
+    let run = fastrand::u32(..);
+    log.write(id, format!("run {run}"));
+    // Lets other transfers commit between the messages of a batch.
+    sleep(Duration::from_millis(fastrand::u64(..40))).await;
+    for account in [payer.min(payee), payer.max(payee)] {
+        DB::run_sql(tx, format!("UPDATE ledger_locks SET version = version + 1 WHERE account = {account}")).await?;
+    }
+    let entries = DB::fetch_numbers(tx, format!("SELECT cents FROM ledger WHERE account = {payer}")).await?;
+    let balance: i64 = entries.iter().sum();
+
+    let booked = if balance >= i64::from(cents) { cents } else { 0 };
+    let rows = format!("({id}, {payer}, -{booked}, {balance}), ({id}, {payee}, {booked}, NULL)");
+    DB::run_sql(tx, format!("INSERT INTO ledger (message, account, cents, balance_read) VALUES {rows}")).await?;
+    let effect = format!("({run}, {id}, {payer}, {payee}, 0)");
+    DB::run_sql(tx, format!("INSERT INTO effects (run, message, payer, payee, cents) VALUES {effect}")).await?;
+    if fastrand::u8(..25) == 0 { Err(sqlx::Error::RowNotFound) } else { Ok(()) }
 }

@@ -3,7 +3,7 @@
 use fastrand::Rng;
 
 pub(crate) const MESSAGES: u32 = 1000;
-const KINDS: u32 = 6;
+pub(crate) const KINDS: u32 = 7;
 
 /// How a message is delivered.
 #[derive(Clone, Copy)]
@@ -14,6 +14,8 @@ pub(crate) enum Kind {
     Batch,
     SequenceBatch,
     Join,
+    /// A transfer that happens only if the ledger covers it. It arrives both singly and in batches.
+    Covered,
 }
 
 /// A transfer between two of eight accounts.
@@ -52,8 +54,16 @@ impl Message {
             2 => Kind::Each,
             3 => Kind::Batch,
             4 => Kind::SequenceBatch,
-            _ => Kind::Join,
+            5 => Kind::Join,
+            _ => Kind::Covered,
         }
+    }
+
+    /// Returns three consecutive messages of this kind, this one among them. Groups do not overlap, so their batches
+    /// run side by side instead of waiting for each other's claims.
+    pub(crate) fn with_fixed_group(self, seed: u32) -> Vec<Self> {
+        let first = self.id - self.id / KINDS % 3 * KINDS;
+        (0..3).map(|index| first + index * KINDS).filter(|id| *id < MESSAGES).map(|id| Self::new(seed, id)).collect()
     }
 
     /// Returns this message and up to five recent ones of the same kind, which may repeat.

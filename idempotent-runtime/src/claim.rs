@@ -37,6 +37,7 @@ pub struct Claim {
     pub(crate) occurred_at: Option<i64>,
     pub(crate) position: Option<Position>,
     pub(crate) ties: Ties,
+    pub(crate) consecutive_from: Option<i64>,
     pub(crate) isolation: Option<Isolation>,
     pub(crate) wait: Option<Duration>,
     /// The message's index in its batch, for error messages.
@@ -119,8 +120,8 @@ impl Claim {
     /// been processed and its claim purged.
     ///
     /// `time` is a [`Timestamp`](crate::Timestamp) or an `Option` of one. With the `json` feature, it can also be a
-    /// `serde_json::Value` that holds Unix seconds or RFC 3339 text. `None` and `null` skip the age check; any other
-    /// JSON fails with [`Error::InvalidTimestamp`].
+    /// `serde_json::Value` that holds Unix seconds or a date and time with a zone. `None` and `null` skip the age check;
+    /// any other JSON fails with [`Error::InvalidTimestamp`].
     #[must_use]
     #[expect(clippy::needless_pass_by_value, reason = "references implement the trait too")]
     pub fn occurred_at(mut self, time: impl OccurredAt) -> Self {
@@ -174,9 +175,19 @@ impl Claim {
         self
     }
 
+    /// Applies every [`sequence`](Self::sequence) number of an entity once and in order, starting at `first`.
+    ///
+    /// A message that arrives early fails with [`Error::SequenceGap`], and should be retried. A number below `first`
+    /// fails with [`Error::BelowFirstNumber`]. The number must be an integer, and [`Ties::Run`] is not allowed.
+    #[must_use]
+    pub fn consecutive_from(mut self, first: i64) -> Self {
+        self.consecutive_from = Some(first);
+        self
+    }
+
     /// Sets the isolation level of the delivery's transaction. The default is the connection's.
     ///
-    /// Messages that share a transaction get the strictest level that one of them sets. It has no effect on SQLite.
+    /// With `each`, all messages get the strictest level that one of them sets. It has no effect on SQLite.
     #[must_use]
     pub fn isolation(mut self, level: Isolation) -> Self {
         self.isolation = Some(level);
@@ -241,6 +252,7 @@ impl Claim {
             occurred_at: None,
             position: None,
             ties: Ties::Skip,
+            consecutive_from: None,
             isolation: None,
             wait: None,
             index: None,
@@ -316,7 +328,7 @@ impl Claim {
         self.validation_error.get_or_insert(error);
     }
 
-    fn validate(self) -> sqlx::Result<Self> {
+    pub(crate) fn validate(self) -> sqlx::Result<Self> {
         match self.validation_error() {
             Some(error) => Err(error.into()),
             None => Ok(self),
@@ -351,6 +363,12 @@ impl Claim {
             );
         }
         comparison == Comparison::Different
+    }
+
+    /// Returns the error for a message that is ahead of the number `expected`.
+    pub(crate) fn gap_error(&self, expected: i64) -> sqlx::Error {
+        let number = self.position.as_ref().map_or(expected, |position| position.number);
+        Error::SequenceGap { consumer: self.consumer, expected, number, index: self.index }.into()
     }
 
     /// Returns the reason why this claim cannot be delivered, if any.

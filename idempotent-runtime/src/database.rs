@@ -2,16 +2,15 @@
 
 use std::pin::Pin;
 
-use sqlx::{Pool, Transaction};
+use sqlx::Transaction;
 use tracing::{Instrument as _, Span};
 
-use crate::pipeline::attempt::{Miss, Next};
+use crate::pipeline::attempt::{Attempts, Next};
 use crate::pipeline::commit::Claimed;
-use crate::pipeline::delivery::{Delivery, Verdict};
-use crate::pipeline::session::Session;
-use crate::store::interface::Store;
+use crate::pipeline::delivery::Delivery;
+use crate::store::batch::BatchStore;
+use crate::store::interface::Verdict;
 use crate::store::schema::Schema;
-use crate::store::snapshot::Snapshot;
 
 /// A database that can store claims: [`sqlx::Postgres`], [`sqlx::MySql`] (also for MariaDB) or [`sqlx::Sqlite`].
 ///
@@ -26,8 +25,9 @@ pub trait Database: sqlx::Database + Dialect {}
 
 /// The type of a handler's transaction parameter: an sqlx [`Transaction`], or a connection with an open transaction.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is not an sqlx transaction or connection",
-    label = "expected a type such as `PgTransaction<'_>`"
+    message = "`{Self}` is not an sqlx 0.9 transaction or connection",
+    label = "expected a type such as `PgTransaction<'_>`",
+    note = "the types of other sqlx versions do not work; `cargo tree --duplicates` shows which versions are in use"
 )]
 pub trait Joinable {
     /// The database that the transaction belongs to.
@@ -56,11 +56,11 @@ fn boxed<'a, T>(span: Span, step: impl Future<Output = T> + Send + 'a) -> Boxed<
 ///
 /// Each method boxes the pipeline function of the same name. The implementations are not generic, so the steps are
 /// compiled once, in this crate, and not again in every crate that has handlers.
-pub(crate) trait Dialect: Store + Schema + Snapshot {
+pub(crate) trait Dialect: BatchStore + Schema {
     fn begin_and_claim<'a, 'c: 'a>(
-        session: &'c mut Session<'_, Self>,
+        attempts: &'c mut Attempts<'_, Self>,
         delivery: &'a mut Delivery<'_>,
-    ) -> Boxed<'a, Result<Claimed<'c, Self>, Miss>>;
+    ) -> Boxed<'a, sqlx::Result<Option<Claimed<'c, Self>>>>;
 
     fn finish<'a, 'c: 'a>(
         claimed: Claimed<'c, Self>,
@@ -69,9 +69,9 @@ pub(crate) trait Dialect: Store + Schema + Snapshot {
     ) -> Boxed<'a, sqlx::Result<()>>;
 
     fn resolve<'a>(
-        session: &'a mut Session<'_, Self>,
+        attempts: &'a mut Attempts<'_, Self>,
         delivery: &'a mut Delivery<'_>,
-        miss: Miss,
+        error: Option<sqlx::Error>,
     ) -> Boxed<'a, sqlx::Result<Next>>;
 
     fn claim_in_savepoint<'a>(
@@ -81,13 +81,9 @@ pub(crate) trait Dialect: Store + Schema + Snapshot {
 
     fn finish_savepoint<'a>(
         connection: &'a mut Self::Connection,
-        delivery: &'a Delivery<'_>,
+        delivery: &'a mut Delivery<'_>,
         verdict: Verdict,
     ) -> Boxed<'a, sqlx::Result<()>>;
-
-    fn load_originals<'a>(pool: &'a Pool<Self>, delivery: &'a mut Delivery<'_>) -> Boxed<'a, sqlx::Result<()>>;
-
-    fn has_ended(connection: &mut Self::Connection) -> Boxed<'_, bool>;
 }
 
 macro_rules! impl_database {
@@ -108,10 +104,10 @@ macro_rules! impl_database {
         #[cfg(feature = $feature)]
         impl Dialect for $database {
             fn begin_and_claim<'a, 'c: 'a>(
-                session: &'c mut Session<'_, Self>,
+                attempts: &'c mut Attempts<'_, Self>,
                 delivery: &'a mut Delivery<'_>,
-            ) -> Boxed<'a, Result<Claimed<'c, Self>, Miss>> {
-                boxed(delivery.span.clone(), session.begin_and_claim(delivery))
+            ) -> Boxed<'a, sqlx::Result<Option<Claimed<'c, Self>>>> {
+                boxed(delivery.span.clone(), attempts.begin_and_claim(delivery))
             }
 
             fn finish<'a, 'c: 'a>(
@@ -123,11 +119,11 @@ macro_rules! impl_database {
             }
 
             fn resolve<'a>(
-                session: &'a mut Session<'_, Self>,
+                attempts: &'a mut Attempts<'_, Self>,
                 delivery: &'a mut Delivery<'_>,
-                miss: Miss,
+                error: Option<sqlx::Error>,
             ) -> Boxed<'a, sqlx::Result<Next>> {
-                boxed(delivery.span.clone(), session.resolve(delivery, miss))
+                boxed(delivery.span.clone(), attempts.resolve(delivery, error))
             }
 
             fn claim_in_savepoint<'a>(
@@ -142,21 +138,13 @@ macro_rules! impl_database {
 
             fn finish_savepoint<'a>(
                 connection: &'a mut Self::Connection,
-                delivery: &'a Delivery<'_>,
+                delivery: &'a mut Delivery<'_>,
                 verdict: Verdict,
             ) -> Boxed<'a, sqlx::Result<()>> {
                 boxed(
                     delivery.span.clone(),
                     crate::pipeline::savepoint::finish_savepoint::<Self>(connection, delivery, verdict),
                 )
-            }
-
-            fn load_originals<'a>(pool: &'a Pool<Self>, delivery: &'a mut Delivery<'_>) -> Boxed<'a, sqlx::Result<()>> {
-                boxed(delivery.span.clone(), crate::pipeline::duplicates::load_originals(pool, delivery))
-            }
-
-            fn has_ended(connection: &mut Self::Connection) -> Boxed<'_, bool> {
-                Box::pin(crate::pipeline::commit::has_ended::<Self>(connection))
             }
         }
     };

@@ -2,9 +2,10 @@
 
 use std::error::Error as StdError;
 
-use sqlx::error::{BoxDynError, DatabaseError};
+use sqlx::error::BoxDynError;
 
 use crate::error::{Error, causes, database_error};
+use crate::store::errors::is_rejected_value;
 
 /// What to do with a message whose delivery failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -112,81 +113,11 @@ fn is_permanent_library_error(error: &Error) -> bool {
             | Error::FutureTimestamp { .. }
             | Error::BatchInterrupted { .. }
             | Error::FingerprintMismatch { .. }
+            | Error::BelowFirstNumber { .. }
             | Error::InvalidNumber { .. }
             | Error::InvalidTimestamp { .. }
             | Error::TransactionLost { claim_kept: true, .. }
             | Error::NumberTooLarge { .. }
             | Error::ValueTooLarge { .. }
     )
-}
-
-/// Returns whether the database rejected a value as too long, malformed or failing a `CHECK`.
-fn is_rejected_value(error: &dyn DatabaseError) -> bool {
-    #[cfg(feature = "mysql")]
-    if let Some(error) = error.try_downcast_ref() {
-        return is_rejected_by_mysql(error);
-    }
-    #[cfg(feature = "sqlite")]
-    if let Some(error) = error.try_downcast_ref() {
-        return is_rejected_by_sqlite(error);
-    }
-    // An unknown enum label shares its code with malformed text, but may only be waiting for its migration.
-    #[cfg(feature = "postgres")]
-    if let Some(error) = error.try_downcast_ref::<sqlx::postgres::PgDatabaseError>()
-        && matches!(error.routine(), Some("enum_in" | "enum_recv"))
-    {
-        return false;
-    }
-    is_rejected_by_postgres(error)
-}
-
-fn is_rejected_by_postgres(error: &dyn DatabaseError) -> bool {
-    const INVALID_VALUE: [&str; 7] = [
-        "22001", // string_data_right_truncation
-        "22007", // invalid_datetime_format
-        "22008", // datetime_field_overflow
-        "22009", // invalid_time_zone_displacement_value
-        "22021", // character_not_in_repertoire, such as NUL in text
-        "22P02", // invalid_text_representation
-        "22P05", // untranslatable_character, such as \u0000 in jsonb
-    ];
-    const CHECK_VIOLATION: &str = "23514";
-    const PROGRAM_LIMIT_EXCEEDED: &str = "54000";
-
-    match &*error.code().unwrap_or_default() {
-        // A missing partition and the wraparound stop use these codes too, but name no constraint or index.
-        CHECK_VIOLATION | PROGRAM_LIMIT_EXCEEDED => error.constraint().is_some(),
-        code => INVALID_VALUE.contains(&code),
-    }
-}
-
-/// Uses error numbers, because MySQL's SQLSTATEs are too coarse: an ambiguous column is an "integrity violation".
-#[cfg(feature = "mysql")]
-fn is_rejected_by_mysql(error: &sqlx::mysql::MySqlDatabaseError) -> bool {
-    // ER_TRUNCATED_WRONG_VALUE (1292) is left out: MySQL also raises it for unrelated rows when a statement compares
-    // a text column with a number. So is WARN_DATA_TRUNCATED (1265), which also reports an unknown enum label.
-    const INVALID_VALUE: [u16; 4] = [
-        1366, // ER_TRUNCATED_WRONG_VALUE_FOR_FIELD
-        1406, // ER_DATA_TOO_LONG
-        3140, // ER_INVALID_JSON_TEXT
-        3819, // ER_CHECK_CONSTRAINT_VIOLATED
-    ];
-    // MySQL uses this number for an unrelated error with a different SQLSTATE.
-    const MARIADB_CONSTRAINT_FAILED: u16 = 4025;
-
-    match error.number() {
-        MARIADB_CONSTRAINT_FAILED => error.code() == Some("23000"),
-        number => INVALID_VALUE.contains(&number),
-    }
-}
-
-#[cfg(feature = "sqlite")]
-fn is_rejected_by_sqlite(error: &sqlx::sqlite::SqliteError) -> bool {
-    const INVALID_VALUE: [&str; 4] = [
-        "18",   // SQLITE_TOOBIG
-        "20",   // SQLITE_MISMATCH
-        "275",  // SQLITE_CONSTRAINT_CHECK
-        "3091", // SQLITE_CONSTRAINT_DATATYPE
-    ];
-    error.code().is_some_and(|code| INVALID_VALUE.contains(&&*code))
 }

@@ -8,6 +8,9 @@ use sqlx::error::{DatabaseError, ErrorKind};
 ///
 /// It reaches the caller inside [`sqlx::Error::Database`], so a handler's error type needs only `From<sqlx::Error>`. Use
 /// [`Error::find`] to get it back.
+///
+/// An optional `index` refers to the caller's input. It is `None` if the call was made inside another handler, which
+/// could pass the error on to a caller with a different input.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -61,7 +64,7 @@ pub enum Error {
         index: usize,
     },
     /// The transaction ended or was aborted before the handler returned. The handler lost a deadlock, ignored a failed
-    /// statement on PostgreSQL, or ended the transaction itself.
+    /// statement on PostgreSQL, cancelled a nested `begin()` or a joined delivery, or ended the transaction itself.
     ///
     /// With [`join`](crate::join), the caller must not commit.
     #[error("the transaction of `{consumer}` ended or was aborted before the handler returned; {}", if *claim_kept {
@@ -143,7 +146,7 @@ pub enum Error {
     },
     /// `occurred_at` is a JSON value that is not a timestamp.
     #[error(
-        "`{consumer}` cannot read the message's `occurred_at`: expected RFC 3339 text or Unix seconds (for milliseconds, use `JsonExt::timestamp_millis`)"
+        "`{consumer}` cannot read the message's `occurred_at`: expected a date and time with a zone, such as RFC 3339 text, or Unix seconds (for milliseconds, use `JsonExt::timestamp_millis`)"
     )]
     InvalidTimestamp {
         /// The handler's consumer name.
@@ -154,6 +157,30 @@ pub enum Error {
     ValueTooLarge {
         /// The size of the value as JSON.
         bytes: usize,
+    },
+    /// With [`consecutive_from`](crate::Claim::consecutive_from), an earlier number of the entity has not been applied yet.
+    #[error("`{consumer}` expected number {expected} of this entity, but the message{} has number {number}; retry it later", at_index(*index))]
+    SequenceGap {
+        /// The handler's consumer name.
+        consumer: &'static str,
+        /// The number that has to be applied next.
+        expected: i64,
+        /// The message's number.
+        number: i64,
+        /// The message's index, if it was part of a batch.
+        index: Option<usize>,
+    },
+    /// The message's number is below [`consecutive_from`](crate::Claim::consecutive_from), so it can never run.
+    #[error("`{consumer}` has `consecutive_from = {first}`, but the message{} has number {number}; check where the producer starts counting", at_index(*index))]
+    BelowFirstNumber {
+        /// The handler's consumer name.
+        consumer: &'static str,
+        /// The value of `consecutive_from`.
+        first: i64,
+        /// The message's number.
+        number: i64,
+        /// The message's index, if it was part of a batch.
+        index: Option<usize>,
     },
 }
 

@@ -65,7 +65,8 @@
 //! handler's writes. Afterwards, it leaves both or neither. In either case it is safe to redeliver the message. The
 //! connection is rolled back or closed before the pool can reuse it.
 //!
-//! With [`join`], the transaction is the caller's. A caller that drops the delivery must not commit.
+//! With [`join`], the transaction is the caller's. A caller that drops the delivery must not commit. If that caller
+//! is itself a handler, the library enforces this.
 //!
 //! # Features
 //!
@@ -118,7 +119,7 @@ pub use api::join::{join, join_each};
 pub use api::migrate::migrate;
 #[cfg(feature = "postgres")]
 pub use api::migrate::migrate_in;
-pub use api::position::position;
+pub use api::position::{position, position_of};
 pub use api::purge::{purge, purge_every};
 #[cfg(feature = "replay")]
 pub use api::replay::{replay, replay_batch};

@@ -13,19 +13,16 @@ pub use sqlx::PgPool;
 pub use sqlx::SqlitePool;
 pub use sqlx::{Pool, Result};
 
-pub use crate::api::each::{new_messages, process_each};
-#[cfg(feature = "replay")]
-pub use crate::api::join::process_joined_replay;
-pub use crate::api::join::{process_joined_each, process_joined_single};
-pub use crate::api::process::process;
-pub use crate::api::report::report_single;
+pub use crate::api::call::Call;
+pub use crate::api::process::{process, process_joined};
+pub use crate::api::report::{report_each, report_single};
 pub use crate::catalog::{Handler, IDEMPOTENT_RUNTIME_CATALOG, Registration};
 use crate::claim::Claim;
 pub use crate::database::Joinable;
 use crate::key::KeyPart;
 pub use crate::key::{FingerprintPart, Part};
 use crate::outcome::{Batch, Outcome};
-pub use crate::pipeline::delivery::Delivery;
+use crate::pipeline::nesting::reported_index;
 pub use crate::timestamp::{Countable, Number, countable};
 
 /// Resolves the `Ok` and `Err` types of a `Result` alias.
@@ -58,7 +55,7 @@ pub type PoolOf<X> = Pool<<X as Joinable>::Database>;
 /// Builds the claims for `each`. One invalid item fails the whole call, so each claim records its index for the error.
 pub fn claims<M>(messages: &[M], claim: impl Fn(&M) -> Claim) -> Vec<Claim> {
     let numbered = messages.iter().enumerate();
-    numbered.map(|(index, message)| Claim { index: Some(index), ..claim(message) }).collect()
+    numbered.map(|(index, message)| Claim { index: reported_index(index), ..claim(message) }).collect()
 }
 
 /// Builds the claims for `batch`.

@@ -5,17 +5,24 @@ use std::fmt::Debug;
 use std::future::poll_fn;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{Either, join_all, select};
 use sqlx::Pool;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
 
 use crate::database::Database;
 use crate::outcome::Outcome;
+use crate::pipeline::nesting::BREAKPOINT;
 use crate::store::token::random_token;
 
 const CONCURRENT_DELIVERIES: usize = 8;
+
+/// Longer than the library and sqlx together take to give up on a connection.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The number of awaits varies between deliveries, so a single message might never be cancelled at the one that matters.
 const CANCELLED_MESSAGES: u64 = 8;
@@ -23,11 +30,12 @@ const CANCELLED_MESSAGES: u64 = 8;
 /// Checks a handler against redelivery, concurrent delivery and cancellation.
 ///
 /// `deliver` builds a message from a number and delivers it. The same number must give the same message. The numbers
-/// differ on every run.
+/// differ on every run. It must await the handler itself, because a spawned task cannot be rolled back or cancelled.
 ///
 /// 1. One message is delivered twice. The second delivery must not change any table.
 /// 2. One message is delivered eight times concurrently. Only one delivery may process it.
-/// 3. Several messages are cancelled at each await in turn and redelivered. Each may change the tables only once.
+/// 3. One message is rolled back after its handler has returned. That must not change any table.
+/// 4. Several messages are cancelled at each await in turn and redelivered. Each may change the tables only once.
 ///
 /// The check reads every table many times, so give the test its own small database. With SQLite, use a file:
 /// `sqlite::memory:` is lost when its last connection closes. The check cannot see effects on other services, or rows
@@ -77,8 +85,9 @@ where
 
     check_redelivery(pool, &deliver, first).await?;
     check_concurrent_delivery(&deliver, first + 1).await?;
+    check_rollback(pool, &deliver, first + 2).await?;
     for offset in 0..CANCELLED_MESSAGES {
-        check_cancellation(pool, &deliver, first + 2 + offset).await?;
+        check_cancellation(pool, &deliver, first + 3 + offset).await?;
     }
     Ok(())
 }
@@ -133,6 +142,36 @@ async fn check_concurrent_delivery<T, E: Debug>(
     fail(format!("{processed} of {CONCURRENT_DELIVERIES} concurrent deliveries processed the message: {cause}"))
 }
 
+async fn check_rollback<DB: Database, T, E: Debug>(
+    pool: &Pool<DB>,
+    deliver: &impl AsyncFn(u64) -> Result<Outcome<T>, E>,
+    message: u64,
+) -> sqlx::Result<()> {
+    let before = Tables::read(pool).await?;
+    let reached = Arc::new(Notify::new());
+    let delivery = BREAKPOINT.scope(Arc::clone(&reached), deliver(message));
+    match select(pin!(delivery), pin!(reached.notified())).await {
+        Either::Left((Err(error), _)) => return fail(format!("the first delivery of a message failed: {error:?}")),
+        Either::Left((Ok(_), _)) => {
+            tracing::warn!("`testing::check` cannot roll back a handler that runs in another task");
+            return Ok(());
+        }
+        Either::Right(_) => {}
+    }
+    wait_until_idle(pool).await?;
+
+    if let Some(table) = before.first_difference(&Tables::read(pool).await?) {
+        return fail(format!(
+            "a delivery that was rolled back changed the table {table}, so something writes outside the handler's \
+             transaction: with its redelivery, the message would have changed the tables more than once"
+        ));
+    }
+    match deliver(message).await {
+        Ok(_) => Ok(()),
+        Err(error) => fail(format!("a message failed after a delivery was rolled back: {error:?}")),
+    }
+}
+
 async fn check_cancellation<DB: Database, T, E: Debug>(
     pool: &Pool<DB>,
     deliver: &impl AsyncFn(u64) -> Result<Outcome<T>, E>,
@@ -142,7 +181,7 @@ async fn check_cancellation<DB: Database, T, E: Debug>(
     let mut changes = Vec::new();
     for polls in 1.. {
         let result = cancel_after(polls, deliver(message)).await;
-        wait_until_idle(pool).await;
+        wait_until_idle(pool).await?;
 
         let after = Tables::read(pool).await?;
         if let Some(table) = before.first_difference(&after) {
@@ -177,10 +216,8 @@ impl Tables {
     async fn read<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<Self> {
         let mut connection = pool.acquire().await?;
         let mut tables = BTreeMap::new();
-        for table in DB::fetch_raw(&mut connection, DB::LIST_TABLES.to_owned()).await? {
-            let text = |column: usize| String::from_utf8_lossy(table[column].as_deref().unwrap_or_default());
-            let (name, sql) = (text(0).into_owned(), text(1).into_owned());
-
+        for table in DB::run_script(&mut connection, DB::LIST_TABLES).await? {
+            let (name, sql) = (table[0].clone(), &table[1]);
             let mut rows = DB::fetch_raw(&mut connection, sql).await?;
             rows.sort_unstable();
             let mut hasher = DefaultHasher::new();
@@ -196,14 +233,19 @@ impl Tables {
     }
 }
 
-/// Waits up to five seconds for cancelled deliveries to release their connections, since a commit may be in flight.
-async fn wait_until_idle<DB: Database>(pool: &Pool<DB>) {
-    for _ in 0..500 {
-        if pool.num_idle() == usize::try_from(pool.size()).unwrap_or_default() {
-            return;
+/// Waits for cancelled deliveries to release their connections, since a commit may be in flight.
+async fn wait_until_idle<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
+    let start = Instant::now();
+    while pool.num_idle() < pool.size() as usize {
+        if start.elapsed() > IDLE_TIMEOUT {
+            return fail(format!(
+                "the pool did not become idle within {IDLE_TIMEOUT:?} of a cancelled delivery, so the tables cannot be \
+                 compared: release any connection that the test or a background task holds"
+            ));
         }
-        tokio::time::sleep(Duration::from_millis(10)).await;
+        sleep(Duration::from_millis(10)).await;
     }
+    Ok(())
 }
 
 /// Polls a future at most `polls` times, then drops it. Returns `None` if it had not completed.

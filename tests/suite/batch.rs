@@ -246,7 +246,7 @@ async fn sequences_with_failures_match_a_model() {
 #[tokio::test]
 async fn a_database_failure_does_not_hide_an_early_commit() {
     let world = World::new().await;
-    // The first failure halves the batch, so that the last message gets a transaction of its own.
+    // After the first failure, the next messages run alone.
     let results = deliver_batch(&world.pool, (0..4).map(|id| Claim::new("tests", id)), async |tx, index| {
         if index == 0 {
             return Err(sqlx::Error::RowNotFound);
@@ -255,6 +255,6 @@ async fn a_database_failure_does_not_hide_an_early_commit() {
         tx.execute("COMMIT").await.map(drop)
     });
     let results = results.await.unwrap();
-    assert_eq!(labels(&results), ["failed", "TransactionLost", "TransactionLost", "failed"]);
+    assert_eq!(labels(&results), ["failed", "TransactionLost", "failed", "failed"]);
     assert_eq!(Disposition::of(results[3].as_ref().unwrap_err()), Disposition::Retry);
 }

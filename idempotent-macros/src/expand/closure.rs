@@ -41,13 +41,12 @@ pub(super) fn result_span(handler: &Handler) -> Span {
 /// Declares the transaction, the new items of `each`, and the `mut` parameters for the body.
 pub(super) fn bindings(handler: &Handler, options: &Options) -> TokenStream {
     let span = Span::mixed_site();
-    let runtime = &options.runtime;
     let mut bindings = TokenStream::new();
     if let Some(transaction) = &handler.transaction {
         bindings.extend(bind(transaction, &quote_spanned!(span=> __transaction)));
     }
     if let Some(Each { items, parameter, .. }) = &options.each {
-        let new_items = quote_spanned!(span=> #runtime::__private::new_messages(#items, __outcomes));
+        let new_items = quote_spanned!(span=> __work.select_new(#items));
         let PatType { attrs, pat, .. } = &parameter.syntax;
         bindings.extend(quote_spanned!(span=> #(#attrs)* let #pat = #new_items;));
     }

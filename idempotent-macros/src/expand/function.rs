@@ -1,6 +1,6 @@
 //! Rewrites the handler as a call to the runtime, with the user's body as the closure.
 
-use proc_macro2::{Group, Span, TokenStream};
+use proc_macro2::{Group, Ident, Span, TokenStream};
 use quote::quote_spanned;
 
 use super::claim::{self, Registration};
@@ -44,19 +44,14 @@ fn handler_closure(options: &Options, body: &Group) -> TokenStream {
     if options.join {
         // The runtime needs the borrow back; its `process_joined` explains why.
         quote_spanned! {span=>
-            move |__joined, __outcomes| async move {
+            move |__joined, __work| async move {
                 let __transaction = &mut *__joined;
-                let __outcomes = __outcomes.as_slice();
                 let __result = async move #body.await;
                 (__joined, __result)
             }
         }
-    } else if options.each.is_some() {
-        quote_spanned!(span=> async move |__transaction, __outcomes| #body)
-    } else if options.replay {
-        quote_spanned!(span=> async move |__transaction| #body)
     } else {
-        quote_spanned!(span=> async move |__transaction, _| #body)
+        quote_spanned!(span=> async move |__transaction, __work| #body)
     }
 }
 
@@ -64,18 +59,17 @@ fn call_runtime(handler: &Handler, options: &Options, closure: &TokenStream) -> 
     let span = closure::result_span(handler);
     let runtime = options.runtime.located_at(span);
     let database = signature::database_name(handler, options);
-    let entry_point = match options {
-        Options { join: true, each: Some(_), .. } => quote_spanned!(span=> __private::process_joined_each),
-        Options { join: true, replay: true, .. } => quote_spanned!(span=> __private::process_joined_replay),
-        Options { join: true, .. } => quote_spanned!(span=> __private::process_joined_single),
-        Options { each: Some(_), .. } => quote_spanned!(span=> __private::process_each),
-        Options { replay: true, .. } => quote_spanned!(span=> replay),
-        _ => {
-            // The body of `deliver`. Calling that would compile two more futures for each handler.
-            let delivery = quote_spanned!(span=> #runtime::__private::Delivery::single(__claim));
-            let finished = quote_spanned!(span=> #runtime::__private::process(#database, #delivery, #closure).await);
-            return quote_spanned!(span=> #runtime::__private::report_single(#finished));
-        }
+    let (call, report) = match options {
+        Options { each: Some(_), .. } => ("each", "report_each"),
+        Options { replay: true, .. } => ("replay", "report_single"),
+        _ => ("single", "report_single"),
     };
-    quote_spanned!(span=> #runtime::#entry_point(#database, __claim, #closure).await)
+    let process = if options.join { "process_joined" } else { "process" };
+    let [call, process, report] = [call, process, report].map(|name| Ident::new(name, span));
+    // Calling a public function such as `deliver` would compile two more futures for each handler.
+    quote_spanned! {span=>
+        #runtime::__private::#report(
+            #runtime::__private::#process(#database, #runtime::__private::Call::#call(__claim), #closure).await
+        )
+    }
 }

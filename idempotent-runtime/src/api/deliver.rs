@@ -2,12 +2,12 @@
 
 use sqlx::{Pool, Transaction};
 
+use super::call::Call;
 use super::process::process;
 use super::report::report_single;
 use crate::claim::Claim;
 use crate::database::Database;
 use crate::outcome::Outcome;
-use crate::pipeline::delivery::Delivery;
 
 /// Runs `handler` in a transaction that claims the message, unless an earlier delivery has claimed it.
 ///
@@ -53,5 +53,5 @@ where
     E: From<sqlx::Error>,
     F: AsyncFnOnce(&mut Transaction<'_, DB>) -> Result<T, E>,
 {
-    report_single(process(pool, Delivery::single(claim), async move |tx, _| handler(tx).await).await)
+    report_single(process(pool, Call::single(claim), async move |tx, _| handler(tx).await).await)
 }

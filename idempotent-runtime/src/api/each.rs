@@ -2,12 +2,13 @@
 
 use sqlx::{Pool, Transaction};
 
+use super::call::Call;
 use super::process::process;
 use super::report::report_each;
 use crate::claim::Claim;
 use crate::database::Database;
-use crate::outcome::{Batch, Outcome};
-use crate::pipeline::delivery::Delivery;
+use crate::outcome::Batch;
+use crate::pipeline::nesting::reported_index;
 
 /// Claims `messages` in one transaction, and calls `handler` once with those that are new, in input order.
 ///
@@ -20,7 +21,7 @@ use crate::pipeline::delivery::Delivery;
 /// # Errors
 ///
 /// Returns the same errors as [`deliver`](crate::deliver). A message that lacks a key or has expired fails the whole
-/// call, and the error contains its index.
+/// call, and the error contains its index, unless the call is made inside another handler.
 pub async fn deliver_each<DB, M, T, E, F>(pool: &Pool<DB>, messages: Vec<(Claim, M)>, handler: F) -> Result<Batch<T>, E>
 where
     DB: Database,
@@ -28,37 +29,16 @@ where
     F: AsyncFnOnce(&mut Transaction<'_, DB>, Vec<M>) -> Result<T, E>,
 {
     let (claims, messages) = split_claims(messages);
-    process_each(pool, &claims, async move |tx, outcomes| handler(tx, new_messages(messages, outcomes)).await).await
-}
-
-/// The form of [`deliver_each`] that the attribute calls. The closure owns the messages, so they may be borrowed ones.
-///
-/// # Errors
-///
-/// See [`deliver_each`].
-pub async fn process_each<DB, T, E, F>(pool: &Pool<DB>, claims: &[Claim], handler: F) -> Result<Batch<T>, E>
-where
-    DB: Database,
-    E: From<sqlx::Error>,
-    F: AsyncFnOnce(&mut Transaction<'_, DB>, &[Outcome<()>]) -> Result<T, E>,
-{
-    let Some(delivery) = Delivery::each(claims) else { return Ok(Batch { output: None, outcomes: Vec::new() }) };
+    let flow = process(pool, Call::each(&claims), async move |tx, work| handler(tx, work.select_new(messages)).await);
     // Boxed, so that nested handlers stay within the compiler's recursion limit.
-    report_each(Box::pin(process(pool, delivery, async move |tx, work| handler(tx, &work.outcomes).await)).await)
-}
-
-/// Keeps the messages that the handler runs for.
-#[must_use]
-pub fn new_messages<M>(messages: Vec<M>, outcomes: &[Outcome<()>]) -> Vec<M> {
-    let new = messages.into_iter().zip(outcomes).filter(|(_, outcome)| outcome.is_processed());
-    new.map(|(message, _)| message).collect()
+    report_each(Box::pin(flow).await)
 }
 
 /// Separates the claims from their messages, and gives each claim its index.
 pub(super) fn split_claims<M>(messages: Vec<(Claim, M)>) -> (Vec<Claim>, Vec<M>) {
     let (mut claims, messages): (Vec<_>, Vec<_>) = messages.into_iter().unzip();
     for (index, claim) in claims.iter_mut().enumerate() {
-        claim.index = Some(index);
+        claim.index = reported_index(index);
     }
     (claims, messages)
 }

@@ -5,7 +5,8 @@ use sqlx::Transaction;
 use crate::claim::Claim;
 use crate::database::Database;
 use crate::error::Error;
-use crate::pipeline::errors::map_claim_error;
+use crate::store::errors::map_claim_error;
+use crate::store::interface::LockWait;
 use crate::store::rows::NewClaim;
 use crate::store::timeout::{DEFAULT_WAIT, with_timeout};
 use crate::store::token::random_token;
@@ -34,7 +35,8 @@ impl Claim {
         self.warn_about_ignored_options();
 
         let rows = [NewClaim { occurred_at: None, ..row }];
-        match with_timeout(DB::insert_claims(transaction, &rows, DEFAULT_WAIT)).await {
+        let lock_wait = LockWait { server: with_timeout(DB::identify(transaction)).await?, limit: DEFAULT_WAIT };
+        match with_timeout(DB::insert_claims(transaction, &rows, lock_wait)).await {
             Ok(inserted) => Ok(!inserted.tokens.is_empty()),
             Err(error) => Err(map_claim_error::<DB>(error, self.consumer)),
         }

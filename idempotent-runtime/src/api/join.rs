@@ -1,23 +1,16 @@
 //! Delivers messages in the caller's transaction.
-//!
-//! The public functions take an async closure that accepts a transaction of any lifetime. The attribute must give the body
-//! the caller's exact type, such as `Transaction<'static, _>` or a connection, so it calls the `process_joined_*` forms.
 
 #[cfg(feature = "replay")]
 use serde::{Serialize, de::DeserializeOwned};
 use sqlx::Transaction;
 
-use super::each::{new_messages, split_claims};
+use super::call::Call;
+use super::each::split_claims;
 use super::process::process_joined;
-#[cfg(feature = "replay")]
-use super::replay::{decode, keep_value};
-#[cfg(feature = "replay")]
-use super::report::report_replayed;
 use super::report::{report_each, report_single};
 use crate::claim::Claim;
-use crate::database::{Database, Joinable};
+use crate::database::Database;
 use crate::outcome::{Batch, Outcome};
-use crate::pipeline::delivery::Delivery;
 
 /// Claims the message and runs `handler` in the caller's transaction, unless the message was claimed before.
 ///
@@ -55,7 +48,8 @@ use crate::pipeline::delivery::Delivery;
 /// # Cancel safety
 ///
 /// If the future is dropped or the handler panics, **do not commit** `transaction`. It may contain the claim and only
-/// part of the handler's writes.
+/// part of the handler's writes, and an error is logged. If `transaction` belongs to another handler, the library rolls
+/// that handler back, and its caller gets [`TransactionLost`](crate::Error::TransactionLost).
 pub async fn join<DB, T, E, F>(
     transaction: &mut Transaction<'_, DB>,
     claim: &Claim,
@@ -66,11 +60,11 @@ where
     E: From<sqlx::Error>,
     F: AsyncFnOnce(&mut Transaction<'_, DB>) -> Result<T, E>,
 {
-    process_joined_single(transaction, claim, move |tx, _| async move {
+    let flow = process_joined(transaction, Call::single(claim), move |tx, _| async move {
         let result = handler(tx).await;
         (tx, result)
-    })
-    .await
+    });
+    report_single(flow.await)
 }
 
 /// Works like [`join`], and stores the handler's value as [`replay`](crate::replay) does.
@@ -94,11 +88,11 @@ where
     E: From<sqlx::Error>,
     F: AsyncFnOnce(&mut Transaction<'_, DB>) -> Result<T, E>,
 {
-    process_joined_replay(transaction, claim, move |tx, _| async move {
+    let flow = process_joined(transaction, Call::replay(claim), move |tx, _| async move {
         let result = handler(tx).await;
         (tx, result)
-    })
-    .await
+    });
+    report_single(flow.await)
 }
 
 /// Does the work of [`deliver_each`](crate::deliver_each) in the caller's transaction.
@@ -121,70 +115,9 @@ where
     F: AsyncFnOnce(&mut Transaction<'_, DB>, Vec<M>) -> Result<T, E>,
 {
     let (claims, messages) = split_claims(messages);
-    process_joined_each(transaction, &claims, move |tx, outcomes| async move {
-        let result = handler(tx, new_messages(messages, &outcomes)).await;
+    let flow = process_joined(transaction, Call::each(&claims), move |tx, work| async move {
+        let result = handler(tx, work.select_new(messages)).await;
         (tx, result)
-    })
-    .await
-}
-
-/// The form of [`join`] that the attribute calls.
-///
-/// # Errors
-///
-/// See [`join`].
-pub async fn process_joined_single<'t, X, T, E, F, Fut>(
-    transaction: &'t mut X,
-    claim: &Claim,
-    handler: F,
-) -> Result<Outcome<T>, E>
-where
-    X: Joinable,
-    E: From<sqlx::Error>,
-    F: FnOnce(&'t mut X, Vec<Outcome<()>>) -> Fut,
-    Fut: Future<Output = (&'t mut X, Result<T, E>)>,
-{
-    report_single(process_joined(transaction, Delivery::single(claim), handler, None).await)
-}
-
-/// The form of [`join_replay`] that the attribute calls.
-///
-/// # Errors
-///
-/// See [`join_replay`].
-#[cfg(feature = "replay")]
-pub async fn process_joined_replay<'t, X, T, E, F, Fut>(
-    transaction: &'t mut X,
-    claim: &Claim,
-    handler: F,
-) -> Result<Outcome<T>, E>
-where
-    X: Joinable,
-    T: Serialize + DeserializeOwned,
-    E: From<sqlx::Error>,
-    F: FnOnce(&'t mut X, Vec<Outcome<()>>) -> Fut,
-    Fut: Future<Output = (&'t mut X, Result<T, E>)>,
-{
-    let delivery = Delivery::single(claim).with_replay();
-    report_replayed(process_joined(transaction, delivery, handler, Some(keep_value)).await, Some(decode))
-}
-
-/// The form of [`join_each`] that the attribute calls.
-///
-/// # Errors
-///
-/// See [`join_each`].
-pub async fn process_joined_each<'t, X, T, E, F, Fut>(
-    transaction: &'t mut X,
-    claims: &[Claim],
-    handler: F,
-) -> Result<Batch<T>, E>
-where
-    X: Joinable,
-    E: From<sqlx::Error>,
-    F: FnOnce(&'t mut X, Vec<Outcome<()>>) -> Fut,
-    Fut: Future<Output = (&'t mut X, Result<T, E>)>,
-{
-    let Some(delivery) = Delivery::each(claims) else { return Ok(Batch { output: None, outcomes: Vec::new() }) };
-    report_each(process_joined(transaction, delivery, handler, None).await)
+    });
+    report_each(flow.await)
 }

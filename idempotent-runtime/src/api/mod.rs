@@ -1,7 +1,7 @@
 //! The public functions. Start reading at `process`.
 
 pub(crate) mod batch;
-mod batch_results;
+pub(crate) mod call;
 pub(crate) mod deliver;
 pub(crate) mod each;
 mod insert;

@@ -6,9 +6,8 @@ use sqlx::Pool;
 use tokio::time::sleep;
 
 use crate::database::Database;
-use crate::pipeline::errors::map_table_error;
+use crate::store::errors::{ErrorClass, map_table_error};
 use crate::store::guard::ConnectionGuard;
-use crate::store::interface::Failure;
 use crate::store::schema::tables::Tables;
 use crate::store::timeout::with_timeout;
 
@@ -40,7 +39,7 @@ pub async fn purge<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<u64> {
             Ok(0) => return Ok(purged),
             Ok(deleted) => purged += deleted,
             // Another node of a cluster has purged the same claims.
-            Err(error) if DB::classify(&error) == Failure::Conflict => {}
+            Err(error) if DB::classify(&error) == ErrorClass::Conflict => {}
             Err(error) => return Err(map_table_error::<DB>(error)),
         }
         // Yield to deliveries for as long as the batch took.

@@ -6,21 +6,21 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sqlx::{Pool, Transaction};
 
-use super::batch::{Codec, process_batch};
+use super::batch::process_batch;
+use super::call::{Call, Codec};
 use super::process::process;
-use super::report::report_replayed;
+use super::report::report_single;
 use crate::claim::Claim;
 use crate::database::Database;
 use crate::error::Error;
 use crate::outcome::Outcome;
-use crate::pipeline::delivery::{Delivery, Work};
 
 /// The largest value that is stored, in bytes of JSON.
 const MAX_VALUE_SIZE: usize = 1 << 20;
 
 /// Works like [`deliver`](crate::deliver), and stores the handler's value. Duplicates get it as [`Outcome::Replayed`].
 ///
-/// `#[idempotent(replay)]` expands to a call of this function. Errors are never stored. If the message was processed
+/// This is the equivalent of `#[idempotent(replay)]`. Errors are never stored. If the message was processed
 /// without `replay`, or its value no longer deserializes as `T`, a duplicate gets [`Outcome::Duplicate`].
 ///
 /// The value is stored as JSON, which has no infinite numbers. Inside an `Option`, they are replayed as `None`.
@@ -35,10 +35,8 @@ where
     E: From<sqlx::Error>,
     F: AsyncFnOnce(&mut Transaction<'_, DB>) -> Result<T, E>,
 {
-    let delivery = Delivery::single(claim).with_replay();
     // Boxed, so that nested handlers stay within the compiler's recursion limit.
-    let flow = Box::pin(process(pool, delivery, async move |tx, work| keep_value(handler(tx).await, work)));
-    report_replayed(flow.await, Some(decode))
+    report_single(Box::pin(process(pool, Call::replay(claim), async move |tx, _| handler(tx).await)).await)
 }
 
 /// Works like [`deliver_batch`](crate::deliver_batch), and stores each value as [`replay`] does.
@@ -61,14 +59,14 @@ where
     process_batch(pool, claims.into_iter().collect(), Some(Codec { encode, decode }), handler)
 }
 
-/// Hands the value of a single message to the pipeline, which stores it before the commit.
-pub(super) fn keep_value<T: Serialize + DeserializeOwned, E: From<sqlx::Error>>(
-    result: Result<T, E>,
-    work: &mut Work,
-) -> Result<T, E> {
-    let value = result?;
-    work.values.push((0, encode(&value)?));
-    Ok(value)
+impl<'a, T: Serialize + DeserializeOwned> Call<'a, T> {
+    /// Delivers one message, and stores the handler's value.
+    #[must_use]
+    pub fn replay(claim: &'a Claim) -> Self {
+        let mut delivery = Self::single(claim).delivery;
+        delivery.replays = true;
+        Self { delivery, codec: Some(Codec { encode, decode }) }
+    }
 }
 
 fn encode<T: Serialize + DeserializeOwned>(value: &T) -> sqlx::Result<String> {
@@ -78,18 +76,23 @@ fn encode<T: Serialize + DeserializeOwned>(value: &T) -> sqlx::Result<String> {
         return Err(Error::ValueTooLarge { bytes: json.len() }.into());
     }
     // A value that cannot be read back, such as NaN, should fail now and not when a duplicate arrives.
-    serde_json::from_str::<T>(&json).map_err(|error| sqlx::Error::Encode(error.into()))?;
+    from_json::<T>(&json).map_err(|error| sqlx::Error::Encode(error.into()))?;
     Ok(json)
 }
 
-pub(super) fn decode<T: DeserializeOwned>(claim: &Claim, json: &str) -> Option<T> {
-    match serde_json::from_str(json) {
+fn decode<T: DeserializeOwned>(claim: &Claim, json: &str) -> Option<T> {
+    match from_json(json) {
         Ok(value) => Some(value),
         Err(error) => {
             tracing::warn!(claim.consumer, claim.key, error = error.to_string(), "the stored value has another type");
             None
         }
     }
+}
+
+fn from_json<T: DeserializeOwned>(json: &str) -> serde_json::Result<T> {
+    // With `arbitrary_precision`, a float in a tagged enum or a flattened struct can be read only through a `Value`.
+    serde_json::from_str(json).or_else(|_| serde_json::from_value(serde_json::from_str(json)?))
 }
 
 /// Makes JSON independent of the connection's character set.

@@ -2,30 +2,12 @@
 
 use tracing::Span;
 
+use super::call::{Codec, DeliveryError, Finished};
 use crate::claim::Claim;
+use crate::error::Error;
 use crate::outcome::{Batch, Outcome};
-use crate::pipeline::delivery::Delivery;
-use crate::pipeline::duplicates::{Decode, skipped_outcome};
+use crate::pipeline::delivery::{Decision, Delivery};
 use crate::telemetry;
-
-/// A delivery that has ended.
-pub struct Finished<'a, T, E> {
-    pub(super) delivery: Delivery<'a>,
-    /// The handler's value, or `None` if no message was new.
-    pub(super) output: Result<Option<T>, Failed<E>>,
-}
-
-/// The error of a delivery, by its origin.
-pub(super) enum Failed<E> {
-    Library(sqlx::Error),
-    Handler(E),
-}
-
-/// Returns the handler's result, unless ending its transaction failed.
-pub(super) fn output_of<T, E>(result: Result<T, E>, ended: sqlx::Result<()>) -> Result<Option<T>, Failed<E>> {
-    ended.map_err(Failed::Library)?;
-    result.map(Some).map_err(Failed::Handler)
-}
 
 /// Reports the delivery of a single message.
 ///
@@ -33,54 +15,66 @@ pub(super) fn output_of<T, E>(result: Result<T, E>, ended: sqlx::Result<()>) -> 
 ///
 /// See [`deliver`](crate::deliver).
 pub fn report_single<T, E: From<sqlx::Error>>(finished: Finished<'_, T, E>) -> Result<Outcome<T>, E> {
-    report_replayed(finished, None)
-}
-
-/// Reports the delivery of a single message. With `decode`, a duplicate gets the stored value.
-pub(super) fn report_replayed<T, E: From<sqlx::Error>>(
-    Finished { delivery, output }: Finished<'_, T, E>,
-    decode: Option<Decode<T>>,
-) -> Result<Outcome<T>, E> {
-    let result = match output {
+    let delivery = &finished.call.delivery;
+    let result = match finished.output {
         Ok(Some(value)) => Ok(Outcome::Processed(value)),
-        Ok(None) => skipped_outcome(&delivery, 0, decode).map_err(Failed::Library),
-        Err(failed) => Err(failed),
+        Ok(None) => skipped_outcome(delivery, 0, finished.call.codec.as_ref()).map_err(DeliveryError::Library),
+        Err(error) => Err(error),
     };
     report_message(&delivery.span, &delivery.claims[0], result)
 }
 
 /// Reports a delivery whose messages succeed or fail together.
-pub(super) fn report_each<T, E: From<sqlx::Error>>(finished: Finished<'_, T, E>) -> Result<Batch<T>, E> {
-    let Delivery { span, claims, work, .. } = finished.delivery;
-    let output = finished.output.map_err(|failed| report_failure(&span, claims, failed))?;
-    span.record("outcome", if output.is_some() { "processed" } else { work.outcomes[0].as_str() });
-    for (claim, outcome) in claims.iter().zip(&work.outcomes) {
-        telemetry::record_outcome(&span, claim, outcome.as_str());
+///
+/// # Errors
+///
+/// See [`deliver_each`](crate::deliver_each).
+pub fn report_each<T, E: From<sqlx::Error>>(finished: Finished<'_, T, E>) -> Result<Batch<T>, E> {
+    let delivery @ Delivery { span, claims, work, .. } = &finished.call.delivery;
+    let output = finished.output.map_err(|error| report_failure(span, claims, error))?;
+    let mut outcomes = Vec::with_capacity(claims.len());
+    for (index, decision) in work.decisions.iter().enumerate() {
+        let outcome =
+            if *decision == Decision::Run { Outcome::Processed(()) } else { skipped_outcome(delivery, index, None)? };
+        telemetry::record_outcome(span, &claims[index], outcome.as_str());
+        outcomes.push(outcome);
     }
-    Ok(Batch { output, outcomes: work.outcomes })
+    span.record("outcome", if output.is_some() { Some("processed") } else { outcomes.first().map(Outcome::as_str) });
+    Ok(Batch { output, outcomes })
+}
+
+/// Returns the result of a message that the handler did not run for.
+pub(super) fn skipped_outcome<T>(
+    delivery: &Delivery<'_>,
+    index: usize,
+    codec: Option<&Codec<T>>,
+) -> sqlx::Result<Outcome<T>> {
+    let claim = &delivery.claims[index];
+    let json = match &delivery.work.decisions[index] {
+        Decision::Duplicate { value } => value.as_ref(),
+        Decision::Repeats(original) => delivery.work.values.get(original),
+        Decision::Stale => return Ok(Outcome::Stale),
+        Decision::FingerprintMismatch => return Err(Error::FingerprintMismatch { consumer: claim.consumer }.into()),
+        Decision::Gap { expected } => return Err(claim.gap_error(*expected)),
+        Decision::Run => unreachable!("a new message gets its handler's result"),
+    };
+    let value = codec.zip(json).and_then(|(codec, json)| (codec.decode)(claim, json));
+    Ok(value.map_or(Outcome::Duplicate, Outcome::Replayed))
 }
 
 /// Reports the result of one message.
 pub(super) fn report_message<T, E: From<sqlx::Error>>(
     span: &Span,
     claim: &Claim,
-    result: Result<Outcome<T>, Failed<E>>,
+    result: Result<Outcome<T>, DeliveryError<E>>,
 ) -> Result<Outcome<T>, E> {
-    let outcome = result.map_err(|failed| report_failure(span, std::slice::from_ref(claim), failed))?;
+    let outcome = result.map_err(|error| report_failure(span, std::slice::from_ref(claim), error))?;
     span.record("outcome", outcome.as_str());
     telemetry::record_outcome(span, claim, outcome.as_str());
     Ok(outcome)
 }
 
-pub(super) fn report_failure<E: From<sqlx::Error>>(span: &Span, claims: &[Claim], failed: Failed<E>) -> E {
-    match failed {
-        Failed::Library(error) => {
-            telemetry::record_failure(span, claims, Some(&error));
-            error.into()
-        }
-        Failed::Handler(error) => {
-            telemetry::record_failure(span, claims, None);
-            error
-        }
-    }
+pub(super) fn report_failure<E: From<sqlx::Error>>(span: &Span, claims: &[Claim], error: DeliveryError<E>) -> E {
+    telemetry::record_failure(span, claims, error.as_library_error());
+    error.into_inner()
 }

@@ -6,39 +6,30 @@ use sqlx::Pool;
 use tokio::time::Instant;
 
 use super::commit::Claimed;
-use super::delivery::Delivery;
-use super::errors::map_claim_error;
+use super::delivery::{Decision, Delivery, Mode};
+use super::nesting::Frame;
+use super::pools::with_state;
 use super::waiting::{Turn, affordable_lock_wait, back_off};
 use super::{claims, duplicates};
+use crate::claim::Claim;
 use crate::error::Error;
-use crate::outcome::Outcome;
+use crate::store::errors::{ErrorClass, map_claim_error};
 use crate::store::guard::ConnectionGuard;
-use crate::store::interface::{BeginOptions, Failure, Store};
-use crate::store::rows::PrimaryKey;
+use crate::store::interface::{BeginOptions, LockWait, Server, Store, Verdict};
+use crate::store::rows::NewClaim;
 use crate::store::timeout::{DEFAULT_WAIT, RETRY_TIMEOUT, with_timeout};
 
-/// Why an attempt left nothing for the handler to do.
-pub(crate) enum Miss {
-    /// Every message is a duplicate or stale.
-    NothingNew,
-    Failed(sqlx::Error),
-}
-
-impl From<sqlx::Error> for Miss {
-    fn from(error: sqlx::Error) -> Self {
-        Self::Failed(error)
-    }
-}
-
-/// What follows a [`Miss`].
+/// What follows an attempt that left nothing for the handler to do.
 pub(crate) enum Next {
     Skip,
     Retry,
 }
 
-/// The attempts of one delivery, and the limits on them.
+/// The attempts of one delivery. Dropping it rolls back an unfinished transaction, or closes the connection.
 pub(crate) struct Attempts<'p, DB: Store> {
     pool: &'p Pool<DB>,
+    /// The connection of the current attempt.
+    guard: Option<ConnectionGuard<DB>>,
     wait: Duration,
     turn: Option<Turn>,
     is_first: bool,
@@ -54,11 +45,20 @@ impl<'p, DB: Store> Attempts<'p, DB> {
     pub(crate) fn new(pool: &'p Pool<DB>, delivery: &Delivery<'_>) -> Self {
         let now = Instant::now();
         let wait = delivery.wait().unwrap_or(DEFAULT_WAIT);
-        Self { pool, wait, turn: None, is_first: true, start: now, waiting_since: now, read_only_retries: pool.size() }
+        Self {
+            pool,
+            guard: None,
+            wait,
+            turn: None,
+            is_first: true,
+            start: now,
+            waiting_since: now,
+            read_only_retries: pool.size(),
+        }
     }
 
     /// Gets a connection for the next attempt. The first attempt waits for its turn before that.
-    pub(crate) async fn acquire(&mut self, delivery: &Delivery<'_>) -> sqlx::Result<ConnectionGuard<DB>> {
+    async fn acquire(&mut self, delivery: &Delivery<'_>) -> sqlx::Result<ConnectionGuard<DB>> {
         if !self.is_first {
             return ConnectionGuard::acquire(self.pool).await;
         }
@@ -73,82 +73,76 @@ impl<'p, DB: Store> Attempts<'p, DB> {
         Ok(guard)
     }
 
-    /// Begins a transaction and claims the messages in it.
-    pub(crate) async fn try_claim<'c>(
+    /// Gets a connection, begins a transaction and claims the messages in it. Returns `None` if none of them is new.
+    pub(crate) async fn begin_and_claim(
         &mut self,
-        guard: &'c mut ConnectionGuard<DB>,
         delivery: &mut Delivery<'_>,
-    ) -> Result<Claimed<'c, DB>, Miss> {
-        let options = self.begin_options(guard, delivery).await?;
-        let (connection, is_clean) = guard.split();
-        let (mut transaction, inserted) = if delivery.claims.len() == 1
-            && let Some(row) = delivery.claim_row(0)
-        {
-            with_timeout(DB::begin_and_insert(connection, options, row)).await?
-        } else {
-            let mut transaction = with_timeout(DB::begin(connection, options)).await?;
-            let inserted = claims::insert::<DB>(&mut transaction, delivery, options.lock_wait).await?;
-            (transaction, inserted)
-        };
-        claims::decide_outcomes::<DB>(&mut transaction, delivery, inserted, options.lock_wait).await?;
-        self.end_turn();
+    ) -> sqlx::Result<Option<Claimed<'_, DB>>> {
+        if delivery.claims.is_empty() {
+            return Ok(None);
+        }
+        delivery.validate()?;
+        let guard = self.acquire(delivery).await?;
+        let limit = self.remaining_wait().min(affordable_lock_wait(self.pool));
+        let (connection, cleanup) = self.guard.insert(guard).split();
+        delivery.server = identify(self.pool, connection).await?;
+        delivery.frame = Some(Frame::new(connection));
 
-        if delivery.has_new_messages() { Ok(Claimed { transaction, is_clean }) } else { Err(Miss::NothingNew) }
+        let lock_wait = LockWait { server: delivery.server, limit };
+        let options = begin_options(delivery, lock_wait, self.start - self.waiting_since);
+        let (mut transaction, inserted) = with_timeout(DB::begin(connection, options, &mut cleanup.undo)).await?;
+        cleanup.undo = None;
+        let inserted = match inserted {
+            Some(inserted) => inserted,
+            None => claims::insert::<DB>(&mut transaction, delivery, lock_wait).await?,
+        };
+        claims::decide::<DB>(&mut transaction, delivery, inserted, lock_wait).await?;
+        Turn::succeed(&mut self.turn);
+
+        if delivery.has_new_messages() {
+            with_timeout(DB::protect(&mut transaction)).await?;
+            return Ok(Some(Claimed { transaction, cleanup }));
+        }
+        if delivery.has_advanced {
+            let commit = DB::end_transaction(delivery.server, Verdict::Commit);
+            with_timeout(DB::execute_checked(&mut transaction, commit)).await?;
+        }
+        Ok(None)
     }
 
-    async fn begin_options(
-        &self,
-        guard: &mut ConnectionGuard<DB>,
-        delivery: &Delivery<'_>,
-    ) -> sqlx::Result<BeginOptions> {
-        let has_own_wait = delivery.wait().is_some();
-        let was_blocked_in_queue = self.waiting_since < self.start;
-        let busy_timeout = if has_own_wait || was_blocked_in_queue { guard.save_busy_timeout().await? } else { None };
-        let lock_wait = match busy_timeout {
-            // SQLite's own timeout applies, less the time in the queue.
-            Some(timeout) if !has_own_wait => timeout.saturating_sub(self.waiting_since.elapsed()),
-            _ => self.remaining_wait().min(affordable_lock_wait(self.pool)),
-        };
-        let isolation = delivery.claims.iter().filter_map(|claim| claim.isolation).max();
-        Ok(BeginOptions { isolation, lock_wait, busy_timeout })
-    }
-
-    /// Releases the connection after a miss, and decides whether to skip the messages, try again or fail.
+    /// Releases the connection of an attempt that claimed nothing, and decides whether to skip, try again or fail.
     pub(crate) async fn resolve(
         &mut self,
-        mut guard: ConnectionGuard<DB>,
         delivery: &mut Delivery<'_>,
-        miss: Miss,
+        error: Option<sqlx::Error>,
     ) -> sqlx::Result<Next> {
-        match miss {
-            Miss::NothingNew => with_timeout(DB::end_skipped(guard.connection())).await?,
-            Miss::Failed(error) => {
-                if !self.is_duplicate(&mut guard, delivery, &error).await? {
-                    return self.retry_or_fail(guard, delivery, error).await;
-                }
-                delivery.work.outcomes = vec![Outcome::Duplicate];
+        // Without a connection, there were no messages, a claim was invalid, or the pool failed.
+        let Some(mut guard) = self.guard.take() else { return error.map_or(Ok(Next::Skip), Err) };
+        if let Some(error) = error {
+            if !self.is_duplicate(guard.connection(), delivery, &error).await? {
+                return self.retry_or_fail(guard, delivery, error).await;
             }
+        } else {
+            with_timeout(DB::end_skipped(guard.connection(), delivery.server, None)).await?;
         }
         guard.release();
-        duplicates::load_originals(self.pool, delivery).await?;
         Ok(Next::Skip)
     }
 
-    /// Returns whether `error` is how the database reports that a single claim exists.
+    /// Returns whether `error` is how [`Store::begin`] reports that its claim exists. If so, it ends the transaction.
     async fn is_duplicate(
         &mut self,
-        guard: &mut ConnectionGuard<DB>,
-        delivery: &Delivery<'_>,
+        connection: &mut DB::Connection,
+        delivery: &mut Delivery<'_>,
         error: &sqlx::Error,
     ) -> sqlx::Result<bool> {
-        if DB::classify(error) == Failure::UniqueViolation
-            && let [claim] = delivery.claims
-            && let Some(key) = PrimaryKey::of_claim(claim)
-        {
-            self.end_turn();
-            return with_timeout(DB::confirm_duplicate(guard.connection(), key)).await;
-        }
-        Ok(false)
+        let (ErrorClass::UniqueViolation, Some(claim)) = (DB::classify(error), lone_claim(delivery)) else {
+            return Ok(false);
+        };
+        Turn::succeed(&mut self.turn);
+        delivery.work.decisions = vec![Decision::Duplicate { value: None }];
+        duplicates::compare_with_stored::<DB>(connection, delivery).await?;
+        with_timeout(DB::end_skipped(connection, delivery.server, Some(claim))).await
     }
 
     /// Retries after a transient error. That is safe, because the handler has not run.
@@ -158,32 +152,36 @@ impl<'p, DB: Store> Attempts<'p, DB> {
         delivery: &Delivery<'_>,
         error: sqlx::Error,
     ) -> sqlx::Result<Next> {
-        let failure = match DB::classify(&error) {
+        let class = match DB::classify(&error) {
             // The library rejected the message itself, so the connection is fine.
-            _ if Error::find(&error).is_some() => Failure::Refused,
-            Failure::DatabaseLocked if delivery.wait().is_some() => Failure::Busy,
-            failure => failure,
+            _ if Error::find(&error).is_some() => ErrorClass::Refused,
+            ErrorClass::DatabaseLocked if delivery.wait().is_some() => ErrorClass::Busy,
+            class => class,
         };
         let has_time = self.start.elapsed() < self.wait.max(RETRY_TIMEOUT);
-        let should_retry = match failure {
-            Failure::Busy => !self.remaining_wait().is_zero(),
-            Failure::Conflict | Failure::UniqueViolation => has_time,
-            Failure::ReadOnly => has_time && self.read_only_retries > 0,
-            Failure::Unknown => has_time && guard.is_dead(&error).await,
+        let should_retry = match class {
+            ErrorClass::Busy => !self.remaining_wait().is_zero(),
+            ErrorClass::Conflict | ErrorClass::UniqueViolation => has_time,
+            ErrorClass::ReadOnly => has_time && self.read_only_retries > 0,
+            ErrorClass::Unknown => has_time && guard.is_dead(&error).await,
             _ => false,
         };
 
-        match failure {
-            Failure::Unknown | Failure::ReadOnly => drop(guard),
+        match class {
+            ErrorClass::Unknown | ErrorClass::ReadOnly => {
+                // The address may lead to another kind of server now.
+                with_state(self.pool, |state| state.server = None);
+                drop(guard);
+            }
             _ => guard.abandon(),
         }
         if !should_retry {
-            return Err(match failure {
-                Failure::Busy => Error::InProgress { consumer: delivery.consumer() }.into(),
+            return Err(match class {
+                ErrorClass::Busy => Error::InProgress { consumer: delivery.consumer() }.into(),
                 _ => map_claim_error::<DB>(error, delivery.consumer()),
             });
         }
-        if failure == Failure::ReadOnly {
+        if class == ErrorClass::ReadOnly {
             self.read_only_retries -= 1;
         } else {
             back_off(self.start.elapsed()).await;
@@ -194,10 +192,33 @@ impl<'p, DB: Store> Attempts<'p, DB> {
     fn remaining_wait(&self) -> Duration {
         self.wait.saturating_sub(self.waiting_since.elapsed())
     }
+}
 
-    fn end_turn(&mut self) {
-        if let Some(turn) = self.turn.take() {
-            turn.succeed();
-        }
+/// Returns the kind of server behind a pool. Only the first delivery has to ask.
+async fn identify<DB: Store>(pool: &Pool<DB>, connection: &mut DB::Connection) -> sqlx::Result<Server> {
+    if let Some(server) = with_state(pool, |state| state.server) {
+        return Ok(server);
+    }
+    let server = with_timeout(DB::identify(connection)).await?;
+    with_state(pool, |state| state.server = Some(server));
+    Ok(server)
+}
+
+fn begin_options<'a>(delivery: &Delivery<'a>, lock_wait: LockWait, queued_for: Duration) -> BeginOptions<'a> {
+    BeginOptions {
+        isolation: delivery.claims.iter().filter_map(|claim| claim.isolation).max(),
+        lock_wait,
+        has_own_wait: delivery.wait().is_some(),
+        queued_for,
+        is_shared: delivery.mode == Mode::Batch && delivery.claims.len() > 1,
+        claim: lone_claim(delivery),
+    }
+}
+
+/// Returns the delivery's only claim, if finding that claim would leave nothing else to do.
+fn lone_claim<'a>(delivery: &Delivery<'a>) -> Option<NewClaim<'a>> {
+    match delivery.claims {
+        [Claim { consecutive_from: None, .. }] => delivery.claim_row(0),
+        _ => None,
     }
 }

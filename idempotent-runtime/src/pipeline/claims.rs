@@ -1,14 +1,10 @@
 //! Inserts the claims of a delivery, and decides which messages run.
 
-use std::collections::HashSet;
-use std::time::Duration;
-
 use tokio::time::Instant;
 
-use super::delivery::Delivery;
-use super::{expiry, sequence};
-use crate::outcome::Outcome;
-use crate::store::interface::{Inserted, Store};
+use super::delivery::{Decision, Delivery};
+use super::{duplicates, expiry, sequence};
+use crate::store::interface::{Inserted, LockWait, Store};
 use crate::store::rows::NewClaim;
 use crate::store::timeout::with_timeout;
 
@@ -16,7 +12,7 @@ use crate::store::timeout::with_timeout;
 pub(super) async fn insert<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &Delivery<'_>,
-    lock_wait: Duration,
+    lock_wait: LockWait,
 ) -> sqlx::Result<Inserted> {
     let mut rows: Vec<NewClaim<'_>> =
         (0..delivery.claims.len()).filter_map(|index| delivery.claim_row(index)).collect();
@@ -28,27 +24,29 @@ pub(super) async fn insert<DB: Store>(
     for chunk in rows.chunks(DB::MAX_ROWS) {
         let inserted = with_timeout(DB::insert_claims(connection, chunk, lock_wait)).await?;
         all.tokens.extend(inserted.tokens);
-        all.scope = inserted.scope;
+        all.scope = inserted.scope.or(all.scope);
     }
     Ok(all)
 }
 
-/// Sets the outcome of each message, from its claim, its sequence and its age.
-pub(super) async fn decide_outcomes<DB: Store>(
+/// Decides what happens to each message, from its claim, its sequence and its age.
+pub(super) async fn decide<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &mut Delivery<'_>,
-    inserted: Inserted,
-    lock_wait: Duration,
+    mut inserted: Inserted,
+    lock_wait: LockWait,
 ) -> sqlx::Result<()> {
-    let tokens: HashSet<i64> = inserted.tokens.into_iter().collect();
+    inserted.tokens.sort_unstable();
     delivery.scope = inserted.scope;
-    delivery.work.outcomes = (0..delivery.claims.len())
+    delivery.has_advanced = false;
+    delivery.work.decisions = (0..delivery.claims.len())
         .map(|index| match delivery.claim_row(index) {
-            Some(row) if !tokens.contains(&row.token) => Outcome::Duplicate,
-            _ => Outcome::Processed(()),
+            Some(row) if inserted.tokens.binary_search(&row.token).is_err() => Decision::Duplicate { value: None },
+            _ => Decision::Run,
         })
         .collect();
 
+    duplicates::compare_with_stored::<DB>(connection, delivery).await?;
     sequence::keep_order::<DB>(connection, delivery, lock_wait).await?;
     expiry::check_timestamps::<DB>(connection, delivery).await?;
     delivery.handler_start = Some(Instant::now());

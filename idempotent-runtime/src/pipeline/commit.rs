@@ -2,19 +2,21 @@
 
 use std::collections::HashMap;
 
-use sqlx::{AssertSqlSafe, Connection as _, SqlSafeStr as _, Transaction};
+use sqlx::{Connection, Transaction};
 
-use super::delivery::{Delivery, Sentinel, Verdict};
+use super::delivery::Delivery;
+use super::nesting::Witness;
 use crate::error::Error;
-use crate::store::interface::{Failure, Store, Values};
-use crate::store::rows::NewValue;
+use crate::store::errors::ErrorClass;
+use crate::store::guard::Cleanup;
+use crate::store::interface::{Store, Verdict};
+use crate::store::rows::{NewClaim, NewPosition, NewValue};
 use crate::store::timeout::with_timeout;
 
 /// An open transaction that has claimed at least one message.
 pub(crate) struct Claimed<'c, DB: Store> {
     pub(crate) transaction: Transaction<'c, DB>,
-    /// The flag of the connection's guard.
-    pub(super) is_clean: &'c mut bool,
+    pub(super) cleanup: &'c mut Cleanup,
 }
 
 impl<DB: Store> Claimed<'_, DB> {
@@ -25,7 +27,6 @@ impl<DB: Store> Claimed<'_, DB> {
     /// the handler's, because a redelivery would be skipped.
     pub(crate) async fn finish(mut self, delivery: &mut Delivery<'_>, verdict: Verdict) -> sqlx::Result<()> {
         delivery.record_handler_time();
-        delivery.sentinel = Some(Sentinel::Unverified);
         match verdict {
             Verdict::Commit => self.commit(delivery).await,
             Verdict::RollBack => self.roll_back(delivery).await,
@@ -34,11 +35,10 @@ impl<DB: Store> Claimed<'_, DB> {
 
     async fn commit(&mut self, delivery: &mut Delivery<'_>) -> sqlx::Result<()> {
         let consumer = delivery.consumer();
-        let sql = match store_values::<DB>(&mut self.transaction, delivery).await {
-            Ok(Values::Stored) => DB::COMMIT.into_sql_str(),
-            Ok(Values::Pending { sql }) => {
-                AssertSqlSafe(format!("{}; {sql}; {}", DB::CHECK_SENTINEL, DB::COMMIT)).into_sql_str()
-            }
+        let commit = DB::end_transaction(delivery.server, Verdict::Commit);
+        let sql = match prepare_commit::<DB>(&mut self.transaction, delivery).await {
+            Ok(None) => commit,
+            Ok(Some(sql)) => &format!("{}; {sql}; {commit}", DB::CHECK_SENTINEL),
             // The connection is dead, so a rollback would only time out as well.
             Err(error @ sqlx::Error::Io(_)) => return Err(error),
             Err(error) => {
@@ -48,7 +48,7 @@ impl<DB: Store> Claimed<'_, DB> {
         };
 
         let Err(error) = with_timeout(DB::execute_checked(&mut self.transaction, sql)).await else {
-            self.mark_ended(delivery);
+            self.cleanup.is_clean = true;
             return Ok(());
         };
         if is_transaction_lost::<DB>(&error) {
@@ -56,15 +56,15 @@ impl<DB: Store> Claimed<'_, DB> {
             return Err(Error::TransactionLost { consumer, claim_kept }.into());
         }
         match DB::classify(&error) {
-            Failure::Unknown | Failure::Busy => Err(Error::CommitUnknown { consumer, source: error }.into()),
+            ErrorClass::Unknown | ErrorClass::Busy => Err(Error::CommitUnknown { consumer, source: error }.into()),
             _ => Err(error),
         }
     }
 
     async fn roll_back(&mut self, delivery: &mut Delivery<'_>) -> sqlx::Result<()> {
-        let Err(error) = with_timeout(DB::execute_checked(&mut self.transaction, DB::ROLLBACK.into_sql_str())).await
-        else {
-            self.mark_ended(delivery);
+        let sql = DB::end_transaction(delivery.server, Verdict::RollBack);
+        let Err(error) = with_timeout(DB::execute_checked(&mut self.transaction, sql)).await else {
+            self.cleanup.is_clean = true;
             return Ok(());
         };
         if is_transaction_lost::<DB>(&error) && self.inspect_lost(delivery, &error, Verdict::RollBack).await? {
@@ -74,11 +74,6 @@ impl<DB: Store> Claimed<'_, DB> {
         Ok(())
     }
 
-    fn mark_ended(&mut self, delivery: &mut Delivery<'_>) {
-        delivery.sentinel = Some(Sentinel::Intact);
-        *self.is_clean = true;
-    }
-
     /// Resets the connection of a lost transaction, and returns whether its claims were committed.
     async fn inspect_lost(
         &mut self,
@@ -86,11 +81,12 @@ impl<DB: Store> Claimed<'_, DB> {
         error: &sqlx::Error,
         verdict: Verdict,
     ) -> sqlx::Result<bool> {
-        if DB::classify(error) == DB::SENTINEL_MISSING {
-            delivery.sentinel = Some(Sentinel::Missing);
+        if DB::is_sentinel_missing(error) {
+            delivery.has_ended_early = true;
+            log_early_end(&*self.transaction, delivery.consumer());
         }
         let inspect = async {
-            DB::execute_checked(&mut self.transaction, DB::RESET_TRANSACTION.into_sql_str()).await?;
+            DB::execute_checked(&mut self.transaction, DB::RESET_TRANSACTION).await?;
             claim_was_committed::<DB>(&mut self.transaction, delivery, verdict).await
         };
         let result = with_timeout(inspect).await;
@@ -99,33 +95,37 @@ impl<DB: Store> Claimed<'_, DB> {
 }
 
 fn is_transaction_lost<DB: Store>(error: &sqlx::Error) -> bool {
-    [DB::SENTINEL_MISSING, Failure::TransactionAborted].contains(&DB::classify(error))
+    DB::is_sentinel_missing(error) || DB::classify(error) == ErrorClass::TransactionAborted
 }
 
 /// Translates the error that follows a failed statement whose error the handler ignored.
 pub(super) fn map_aborted<DB: Store>(error: sqlx::Error, consumer: &'static str) -> sqlx::Error {
     match DB::classify(&error) {
-        Failure::TransactionAborted => Error::TransactionLost { consumer, claim_kept: false }.into(),
+        ErrorClass::TransactionAborted => Error::TransactionLost { consumer, claim_kept: false }.into(),
         _ => error,
     }
 }
 
-/// Returns whether the transaction has ended, as far as that can be told without a network round trip.
-///
-/// On a server, this sees only a rollback by sqlx, and misses `COMMIT` or `ROLLBACK` in the handler's SQL.
-pub(crate) async fn has_ended<DB: Store>(connection: &mut DB::Connection) -> bool {
-    if DB::IS_EMBEDDED {
-        with_timeout(DB::execute(connection, DB::CHECK_SENTINEL.into_sql_str())).await.is_err()
-    } else {
-        !connection.is_in_transaction()
+/// Logs the cause of a lost transaction, if it was sqlx that ended it.
+pub(super) fn log_early_end(connection: &impl Connection, consumer: &str) {
+    if !connection.is_in_transaction() {
+        tracing::error!(
+            consumer,
+            "sqlx ended the transaction inside the handler, as it does when a nested `begin()` is cancelled or fails; \
+             the handler's later statements may have autocommitted, and a redelivery would repeat them"
+        );
     }
 }
 
-/// Stores the values for replay.
-pub(super) async fn store_values<DB: Store>(
+/// Checks that the handler's work is complete, and stores its values for replay. See [`Store::store_values`].
+pub(super) async fn prepare_commit<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &Delivery<'_>,
-) -> sqlx::Result<Values> {
+) -> sqlx::Result<Option<&'static str>> {
+    #[cfg(feature = "testing")]
+    super::nesting::breakpoint().await;
+    reject_unfinished_joins::<DB>(connection, delivery).await?;
+
     let mut values = Vec::new();
     for (index, json) in &delivery.work.values {
         if let Some(row) = delivery.claim_row(*index) {
@@ -133,9 +133,46 @@ pub(super) async fn store_values<DB: Store>(
         }
     }
     if values.is_empty() {
-        return Ok(Values::Stored);
+        return Ok(None);
     }
     with_timeout(DB::store_values(connection, &values, delivery.scope.as_ref())).await
+}
+
+/// Fails if the handler left a joined delivery unfinished, unless it has rolled that back itself.
+async fn reject_unfinished_joins<DB: Store>(
+    connection: &mut DB::Connection,
+    delivery: &Delivery<'_>,
+) -> sqlx::Result<()> {
+    let Some(frame) = &delivery.frame else { return Ok(()) };
+    let open_joins = std::mem::take(&mut *frame.open_joins());
+    for witness in open_joins.into_values() {
+        if let Some(witness) = witness
+            && let Ok(false) = with_timeout(is_written::<DB>(connection, &witness)).await
+        {
+            continue;
+        }
+        let consumer = delivery.consumer();
+        tracing::error!(consumer, "the handler returned `Ok` after a joined delivery was cancelled; rolling back");
+        return Err(Error::TransactionLost { consumer, claim_kept: false }.into());
+    }
+    Ok(())
+}
+
+async fn is_written<DB: Store>(
+    connection: &mut DB::Connection,
+    Witness { claim, token }: &Witness,
+) -> sqlx::Result<bool> {
+    if let Some(row) = NewClaim::new(claim, *token) {
+        return has_claim::<DB>(connection, row).await;
+    }
+    let Some(row) = NewPosition::new(claim, *token) else { return Ok(true) };
+    let stored = DB::fetch_position(connection, row.primary_key).await?;
+    Ok(stored.is_some_and(|stored| stored.number_comparable_to(&row) >= row.number))
+}
+
+async fn has_claim<DB: Store>(connection: &mut DB::Connection, claim: NewClaim<'_>) -> sqlx::Result<bool> {
+    let stored = DB::fetch_claim(connection, claim.primary_key).await?;
+    Ok(stored.is_some_and(|stored| stored.token == claim.token))
 }
 
 /// Returns whether a transaction that ended early committed its claims, so that a redelivery would be skipped.
@@ -149,8 +186,7 @@ pub(super) async fn claim_was_committed<DB: Store>(
 ) -> sqlx::Result<bool> {
     let claim = delivery.new_messages().find_map(|index| delivery.claim_row(index));
     if let Some(claim) = claim {
-        let stored = DB::fetch_claim(connection, claim.primary_key).await?;
-        return Ok(stored.is_some_and(|stored| stored.token == claim.token));
+        return has_claim::<DB>(connection, claim).await;
     }
 
     let positions = delivery.new_messages().filter_map(|index| delivery.position_row(index));

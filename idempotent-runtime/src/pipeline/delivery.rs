@@ -1,36 +1,39 @@
 //! The state that the steps of a delivery share.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 use tracing::Span;
 
+use super::nesting::{Frame, OpenJoin};
 use crate::claim::Claim;
-use crate::error::Error;
-use crate::options::Ties;
-use crate::outcome::Outcome;
-use crate::store::interface::Scope;
+use crate::store::interface::{Scope, Server};
 use crate::store::rows::{NewClaim, NewPosition};
 use crate::store::token::random_token;
 use crate::{catalog, telemetry};
 
-/// One or more messages that are claimed and handled in one transaction.
-pub struct Delivery<'a> {
-    /// Never empty.
+/// The messages that are claimed and handled in one transaction.
+pub(crate) struct Delivery<'a> {
     pub(crate) claims: &'a [Claim],
     pub(super) mode: Mode,
     pub(crate) span: Span,
     /// Whether duplicates need their stored values.
     pub(crate) replays: bool,
     pub(crate) work: Work,
-    /// What the stored claims say about the duplicates, by index.
-    pub(super) originals: HashMap<usize, Original>,
-    /// The state of the transaction after the handler returned. `None` if the handler has not run.
-    pub(crate) sentinel: Option<Sentinel>,
+    /// Whether a position was written, which is worth a commit even if no handler runs.
+    pub(super) has_advanced: bool,
+    /// The message that was rejected before the handler ran, if the error has one.
+    pub(super) rejected: Option<usize>,
+    /// Whether the transaction had already ended when the handler returned.
+    pub(super) has_ended_early: bool,
+    pub(super) server: Server,
     pub(super) scope: Option<Scope>,
     /// The token of the first claim; later claims count up from it.
     pub(super) token: i64,
+    pub(crate) frame: Option<Arc<Frame>>,
+    pub(super) join: Option<OpenJoin>,
     pub(super) handler_start: Option<Instant>,
 }
 
@@ -45,42 +48,38 @@ pub(crate) enum Mode {
 }
 
 /// The part of a delivery that the code around the handler reads and writes.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Work {
-    /// The outcome of each message, provided that the transaction commits.
-    pub(crate) outcomes: Vec<Outcome<()>>,
-    /// The JSON to store for replay, with the index of its message.
-    pub(crate) values: Vec<(usize, String)>,
+    /// What happens to each message, provided that the transaction commits.
+    pub(crate) decisions: Vec<Decision>,
+    /// The JSON to store for replay, by the index of its message.
+    pub(crate) values: BTreeMap<usize, String>,
 }
 
-/// What is known about the message that a duplicate repeats.
-pub(super) enum Original {
-    DifferentFingerprint,
-    /// Its handler returned this JSON.
-    Returned(String),
+/// Whether the handler runs for a message, or why not.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) enum Decision {
+    Run,
+    /// An earlier delivery claimed the key. `value` is its JSON, if that is needed for replay.
+    Duplicate {
+        value: Option<String>,
+    },
+    /// The message at this index has the same key, and runs.
+    Repeats(usize),
+    FingerprintMismatch,
+    Stale,
+    /// The message is ahead of the number that its entity needs next.
+    Gap {
+        expected: i64,
+    },
 }
 
-/// What the request that ends a transaction found.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sentinel {
-    /// The transaction was healthy.
-    Intact,
-    /// The transaction had already ended.
-    Missing,
-    /// The transaction was aborted, or the request failed for another reason.
-    Unverified,
-}
-
-/// Whether to keep the handler's work.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    Commit,
-    RollBack,
-}
-
-impl Verdict {
-    pub(crate) fn of<T, E>(handler_result: &Result<T, E>) -> Self {
-        if handler_result.is_ok() { Self::Commit } else { Self::RollBack }
+impl Work {
+    /// Keeps the messages that the handler runs for.
+    #[must_use]
+    pub fn select_new<M>(&self, messages: Vec<M>) -> Vec<M> {
+        let new = messages.into_iter().zip(&self.decisions).filter(|(_, decision)| **decision == Decision::Run);
+        new.map(|(message, _)| message).collect()
     }
 }
 
@@ -92,29 +91,16 @@ impl<'a> Delivery<'a> {
             span,
             replays: false,
             work: Work::default(),
-            originals: HashMap::new(),
-            sentinel: None,
+            has_advanced: false,
+            rejected: None,
+            has_ended_early: false,
+            server: Server::default(),
             scope: None,
             token: random_token(),
+            frame: None,
+            join: None,
             handler_start: None,
         }
-    }
-
-    /// Creates the delivery of one message.
-    #[must_use]
-    pub fn single(claim: &'a Claim) -> Self {
-        Self::new(std::slice::from_ref(claim), Mode::Single, telemetry::message_span(claim))
-    }
-
-    /// Creates a delivery whose messages succeed or fail together, or returns `None` if there are none.
-    pub(crate) fn each(claims: &'a [Claim]) -> Option<Self> {
-        Some(Self::new(claims, Mode::Each, telemetry::batch_span(claims.first()?, claims.len())))
-    }
-
-    /// Makes duplicates load their stored values.
-    #[cfg(feature = "replay")]
-    pub(crate) fn with_replay(self) -> Self {
-        Self { replays: true, ..self }
     }
 
     pub(crate) fn validate(&self) -> sqlx::Result<()> {
@@ -133,8 +119,8 @@ impl<'a> Delivery<'a> {
 
     /// Returns the indexes of the messages that the handler runs for.
     pub(crate) fn new_messages(&self) -> impl Iterator<Item = usize> {
-        let outcomes = self.work.outcomes.iter().enumerate();
-        outcomes.filter(|(_, outcome)| outcome.is_processed()).map(|(index, _)| index)
+        let decisions = self.work.decisions.iter().enumerate();
+        decisions.filter(|(_, decision)| **decision == Decision::Run).map(|(index, _)| index)
     }
 
     pub(super) fn has_new_messages(&self) -> bool {
@@ -164,9 +150,5 @@ pub(crate) fn validate(claim: &Claim) -> sqlx::Result<()> {
     if let Some(error) = claim.validation_error().or_else(|| catalog::collision(claim.consumer)) {
         return Err(error.into());
     }
-    // Only a key can tell a tie from a redelivery.
-    if claim.ties == Ties::Run && claim.key.is_empty() {
-        return Err(Error::MissingKey { consumer: claim.consumer, part: "key".to_owned(), index: claim.index }.into());
-    }
-    Ok(())
+    super::sequence::validate(claim)
 }

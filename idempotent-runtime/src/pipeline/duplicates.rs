@@ -2,85 +2,50 @@
 
 use std::collections::HashMap;
 
-use sqlx::Pool;
-
-use super::delivery::{Delivery, Mode, Original};
-use crate::claim::Claim;
-use crate::error::Error;
-use crate::outcome::Outcome;
-use crate::store::guard::read;
+use super::delivery::{Decision, Delivery, Mode};
 use crate::store::interface::Store;
-use crate::store::rows::{PrimaryKey, StoredClaim};
+use crate::store::rows::PrimaryKey;
 use crate::store::timeout::with_timeout;
 
-/// Reads a stored value, or returns `None` if it does not have the type `T`.
-pub(crate) type Decode<T> = fn(&Claim, &str) -> Option<T>;
-
 /// Reads the stored claims of the duplicates that have a fingerprint to compare or a value to replay.
-pub(crate) async fn load_originals<DB: Store>(pool: &Pool<DB>, delivery: &mut Delivery<'_>) -> sqlx::Result<()> {
-    let mut stored = Vec::new();
-    for chunk in keys_to_load(delivery).chunks(DB::MAX_ROWS) {
-        stored.extend(read(pool, async |connection| DB::fetch_duplicates(connection, chunk).await).await?);
-    }
-    compare(delivery, &stored);
-    Ok(())
-}
-
-/// Does the work of [`load_originals`] in the caller's transaction, which may hold the original uncommitted.
-pub(super) async fn load_originals_in<DB: Store>(
+pub(super) async fn compare_with_stored<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &mut Delivery<'_>,
 ) -> sqlx::Result<()> {
-    let keys = keys_to_load(delivery);
-    if !keys.is_empty() {
+    let mut duplicates = Vec::new();
+    for (index, claim) in delivery.claims.iter().enumerate() {
+        let needs_original = delivery.mode != Mode::Each && (delivery.replays || claim.fingerprint.is_some());
+        if needs_original && delivery.work.decisions[index] != Decision::Run {
+            duplicates.extend(PrimaryKey::of_claim(claim).map(|key| (index, key)));
+        }
+    }
+
+    for chunk in duplicates.chunks(DB::MAX_ROWS) {
+        let keys: Vec<_> = chunk.iter().map(|(_, key)| *key).collect();
         let stored = with_timeout(DB::fetch_duplicates(connection, &keys)).await?;
-        compare(delivery, &stored);
+        let stored: HashMap<_, _> = stored.iter().map(|claim| (claim.primary_key(), claim)).collect();
+        for &(index, key) in chunk {
+            // A purge may have deleted it since the insert.
+            let Some(original) = stored.get(&key) else { continue };
+            delivery.work.decisions[index] = if conflicts(delivery, index, original.fingerprint.as_deref()) {
+                Decision::FingerprintMismatch
+            } else {
+                Decision::Duplicate { value: original.value.clone() }
+            };
+        }
     }
     Ok(())
 }
 
-fn keys_to_load<'a>(delivery: &Delivery<'a>) -> Vec<PrimaryKey<'a>> {
-    if delivery.mode == Mode::Each {
-        return Vec::new();
+/// Decides about a message that has the same key as `original`, which runs earlier in this delivery.
+pub(super) fn compare_with_earlier(delivery: &Delivery<'_>, index: usize, original: usize) -> Decision {
+    if conflicts(delivery, index, delivery.claims[original].stored_fingerprint()) {
+        return Decision::FingerprintMismatch;
     }
-    let messages = delivery.claims.iter().zip(&delivery.work.outcomes);
-    messages
-        .filter(|(claim, outcome)| outcome.is_duplicate() && (delivery.replays || claim.fingerprint.is_some()))
-        .filter_map(|(claim, _)| PrimaryKey::of_claim(claim))
-        .collect()
+    Decision::Repeats(original)
 }
 
-fn compare(delivery: &mut Delivery<'_>, stored: &[StoredClaim]) {
-    let stored: HashMap<_, _> = stored.iter().map(|claim| (claim.primary_key(), claim)).collect();
-    for (index, claim) in delivery.claims.iter().enumerate() {
-        let Some(original) = PrimaryKey::of_claim(claim).and_then(|key| stored.get(&key)) else { continue };
-        if original.fingerprint.as_ref().is_some_and(|fingerprint| claim.fingerprint_conflicts_with(fingerprint)) {
-            delivery.originals.insert(index, Original::DifferentFingerprint);
-        } else if delivery.replays
-            && let Some(json) = &original.value
-        {
-            delivery.originals.insert(index, Original::Returned(json.clone()));
-        }
-    }
-}
-
-/// Returns the result of a message that the handler did not run for.
-pub(crate) fn skipped_outcome<T>(
-    delivery: &Delivery<'_>,
-    index: usize,
-    decode: Option<Decode<T>>,
-) -> sqlx::Result<Outcome<T>> {
-    if delivery.work.outcomes[index] == Outcome::Stale {
-        return Ok(Outcome::Stale);
-    }
-    let claim = &delivery.claims[index];
-    match (delivery.originals.get(&index), decode) {
-        (Some(Original::DifferentFingerprint), _) => {
-            Err(Error::FingerprintMismatch { consumer: claim.consumer }.into())
-        }
-        (Some(Original::Returned(json)), Some(decode)) => {
-            Ok(decode(claim, json).map_or(Outcome::Duplicate, Outcome::Replayed))
-        }
-        _ => Ok(Outcome::Duplicate),
-    }
+fn conflicts(delivery: &Delivery<'_>, index: usize, original: Option<&[u8]>) -> bool {
+    delivery.mode != Mode::Each
+        && original.is_some_and(|original| delivery.claims[index].fingerprint_conflicts_with(original))
 }

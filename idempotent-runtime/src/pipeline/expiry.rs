@@ -12,13 +12,16 @@ const MAX_CLOCK_SKEW: i64 = 24 * 60 * 60 * 1_000_000;
 /// Fails if a message that would run is too old, or would move its entity far into the future.
 pub(super) async fn check_timestamps<DB: Store>(
     connection: &mut DB::Connection,
-    delivery: &Delivery<'_>,
+    delivery: &mut Delivery<'_>,
 ) -> sqlx::Result<()> {
     if delivery.new_messages().all(|index| delivery.claims[index].occurred_at.is_none()) {
         return Ok(());
     }
     let now = with_timeout(DB::now(connection)).await?;
-    delivery.new_messages().try_for_each(|index| check_timestamp(&delivery.claims[index], now))
+    for index in delivery.new_messages().collect::<Vec<_>>() {
+        check_timestamp(&delivery.claims[index], now).inspect_err(|_| delivery.rejected = Some(index))?;
+    }
+    Ok(())
 }
 
 fn check_timestamp(claim: &Claim, now: i64) -> sqlx::Result<()> {

@@ -3,22 +3,23 @@
 //! | module | job |
 //! |---|---|
 //! | `delivery` | the state that the steps share |
-//! | `session`, `attempt`, `waiting` | get a connection, begin, and retry while another delivery holds the claim |
-//! | `claims`, `sequence`, `expiry` | insert the claims, and decide which messages run |
-//! | `duplicates` | compare fingerprints, and load values to replay |
+//! | `attempt`, `waiting` | get a connection, begin, and retry while another delivery holds the claim |
+//! | `claims`, `duplicates`, `sequence`, `expiry` | insert the claims, and decide which messages run |
 //! | `commit` | commit or roll back |
 //! | `savepoint` | replaces `attempt` and `commit` in the caller's transaction |
-//! | `schedule` | split a batch into transactions |
+//! | `nesting` | connects a delivery to the handler that started it |
+//! | `batch` | split a batch into transactions |
+//! | `pools` | what the process has learned about each pool |
 
 pub(crate) mod attempt;
+pub(crate) mod batch;
 mod claims;
 pub(crate) mod commit;
 pub(crate) mod delivery;
-pub(crate) mod duplicates;
-pub(crate) mod errors;
+mod duplicates;
 mod expiry;
+pub(crate) mod nesting;
+mod pools;
 pub(crate) mod savepoint;
-pub(crate) mod schedule;
 mod sequence;
-pub(crate) mod session;
 mod waiting;

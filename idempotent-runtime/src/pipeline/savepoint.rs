@@ -3,18 +3,16 @@
 //! A savepoint takes the place of both the transaction and its sentinel. It is plain SQL, because sqlx rolls back the
 //! outer transaction if a nested `begin()` is cancelled.
 
-use std::time::Duration;
-
-use sqlx::{AssertSqlSafe, SqlSafeStr as _};
 use tokio::time::Instant;
 
-use super::commit::{claim_was_committed, map_aborted, store_values};
-use super::delivery::{Delivery, Verdict};
-use super::errors::map_claim_error;
+use super::claims;
+use super::commit::{claim_was_committed, log_early_end, map_aborted, prepare_commit};
+use super::delivery::Delivery;
+use super::nesting::{Frame, OpenJoin, Witness};
 use super::waiting::back_off;
-use super::{claims, duplicates};
 use crate::error::Error;
-use crate::store::interface::{Failure, Store, Values};
+use crate::store::errors::{ErrorClass, map_claim_error};
+use crate::store::interface::{LockWait, Store, Verdict};
 use crate::store::timeout::{DEFAULT_WAIT, MAX_LOCK_WAIT, with_timeout};
 
 /// Claims the messages under a savepoint, and returns whether any is new. Only then does the savepoint stay open.
@@ -22,32 +20,58 @@ pub(crate) async fn claim_in_savepoint<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &mut Delivery<'_>,
 ) -> sqlx::Result<bool> {
+    if delivery.claims.is_empty() {
+        return Ok(false);
+    }
     delivery.validate()?;
     if delivery.claims.iter().any(|claim| claim.isolation.is_some()) {
         let problem = "`isolation` cannot be combined with `join`: set the level when you begin the transaction";
         return Err(sqlx::Error::InvalidArgument(problem.to_owned()));
     }
+
+    let frame = Frame::new(connection);
+    let join = OpenJoin::new(&frame, delivery.consumer(), delivery.token);
+    let result = claim_with_retries::<DB>(connection, delivery, &join).await;
+    if let Ok(true) = result {
+        join.enter(|| witness(delivery));
+        delivery.frame = Some(frame);
+        delivery.join = Some(join);
+    } else {
+        join.close();
+    }
+    result
+}
+
+async fn claim_with_retries<DB: Store>(
+    connection: &mut DB::Connection,
+    delivery: &mut Delivery<'_>,
+    join: &OpenJoin,
+) -> sqlx::Result<bool> {
     let wait = delivery.wait().unwrap_or(DEFAULT_WAIT);
     let start = Instant::now();
     loop {
-        if !with_timeout(DB::create_savepoint(connection, &name(delivery))).await? {
+        let Some(server) = with_timeout(DB::create_savepoint(connection, &name(delivery))).await? else {
             return Err(Error::NoTransaction { consumer: delivery.consumer() }.into());
-        }
-        let lock_wait = wait.saturating_sub(start.elapsed()).min(MAX_LOCK_WAIT);
-        let result = try_claim::<DB>(connection, delivery, lock_wait).await;
-        if result.is_ok() && delivery.has_new_messages() {
-            return Ok(true);
-        }
-
-        if let Err(error) = roll_back::<DB>(connection, delivery).await {
+        };
+        join.enter(|| None);
+        let limit = wait.saturating_sub(start.elapsed()).min(MAX_LOCK_WAIT);
+        let result = try_claim::<DB>(connection, delivery, LockWait { server, limit }).await;
+        let ended = match result {
+            Ok(()) if delivery.has_new_messages() => return Ok(true),
+            Ok(()) if delivery.has_advanced => release::<DB>(connection, delivery).await,
+            _ => roll_back::<DB>(connection, delivery).await,
+        };
+        if let Err(error) = ended {
             return Err(transaction_lost(delivery, &result.err().unwrap_or(error)));
         }
+        join.settle();
+
         match result {
             Ok(()) => {
-                let synced = with_timeout(DB::sync_on_commit(connection)).await;
+                let synced = with_timeout(DB::sync_on_commit(connection, server)).await;
                 return synced.map(|()| false).map_err(|error| transaction_lost(delivery, &error));
             }
-            Err(error) if DB::classify(&error) == Failure::Busy && start.elapsed() < wait => {
+            Err(error) if DB::classify(&error) == ErrorClass::Busy && start.elapsed() < wait => {
                 back_off(start.elapsed()).await;
             }
             Err(error) => return Err(map_claim_error::<DB>(error, delivery.consumer())),
@@ -58,32 +82,54 @@ pub(crate) async fn claim_in_savepoint<DB: Store>(
 async fn try_claim<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &mut Delivery<'_>,
-    lock_wait: Duration,
+    lock_wait: LockWait,
 ) -> sqlx::Result<()> {
     let inserted = claims::insert::<DB>(connection, delivery, lock_wait).await?;
-    claims::decide_outcomes::<DB>(connection, delivery, inserted, lock_wait).await?;
-    duplicates::load_originals_in::<DB>(connection, delivery).await
+    claims::decide::<DB>(connection, delivery, inserted, lock_wait).await
+}
+
+fn witness(delivery: &Delivery<'_>) -> Option<Witness> {
+    let index = delivery.new_messages().next()?;
+    let token = delivery.claim_row(index).map_or(delivery.token, |row| row.token);
+    Some(Witness { claim: delivery.claims[index].clone(), token })
 }
 
 /// Releases the savepoint or rolls back to it, after the handler has returned.
 pub(crate) async fn finish_savepoint<DB: Store>(
     connection: &mut DB::Connection,
-    delivery: &Delivery<'_>,
+    delivery: &mut Delivery<'_>,
     verdict: Verdict,
 ) -> sqlx::Result<()> {
     delivery.record_handler_time();
+    let Some(join) = delivery.join.take() else { unreachable!("the handler runs only after a successful claim") };
+    let result = release_or_roll_back::<DB>(connection, delivery, verdict, &join).await;
+    join.close();
+    result
+}
+
+async fn release_or_roll_back<DB: Store>(
+    connection: &mut DB::Connection,
+    delivery: &Delivery<'_>,
+    verdict: Verdict,
+    join: &OpenJoin,
+) -> sqlx::Result<()> {
     let consumer = delivery.consumer();
-    let result = match verdict {
-        Verdict::Commit => match release::<DB>(connection, delivery).await {
-            Ok(()) => return Ok(()),
-            Err(error) => Err(map_aborted::<DB>(error, consumer)),
-        },
-        Verdict::RollBack => Ok(()),
-    };
+    let mut result = Ok(());
+    if verdict == Verdict::Commit {
+        let Err(error) = release::<DB>(connection, delivery).await else {
+            join.settle();
+            return Ok(());
+        };
+        result = Err(map_aborted::<DB>(error, consumer));
+    }
 
     match roll_back::<DB>(connection, delivery).await {
-        Ok(()) => result,
-        Err(error) if DB::classify(&error) == DB::SENTINEL_MISSING => {
+        Ok(()) => {
+            join.settle();
+            result
+        }
+        Err(error) if DB::is_sentinel_missing(&error) => {
+            log_early_end(connection, consumer);
             match with_timeout(claim_was_committed::<DB>(connection, delivery, verdict)).await {
                 Ok(claim_kept) => Err(Error::TransactionLost { consumer, claim_kept }.into()),
                 Err(source) => Err(Error::CommitUnknown { consumer, source }.into()),
@@ -95,9 +141,9 @@ pub(crate) async fn finish_savepoint<DB: Store>(
 
 async fn release<DB: Store>(connection: &mut DB::Connection, delivery: &Delivery<'_>) -> sqlx::Result<()> {
     let release = format!("RELEASE SAVEPOINT {}", name(delivery));
-    match store_values::<DB>(connection, delivery).await? {
-        Values::Pending { sql } => execute::<DB>(connection, &format!("{sql}; {release}")).await,
-        Values::Stored => execute::<DB>(connection, &release).await,
+    match prepare_commit::<DB>(connection, delivery).await? {
+        Some(sql) => execute::<DB>(connection, &format!("{sql}; {release}")).await,
+        None => execute::<DB>(connection, &release).await,
     }
 }
 
@@ -105,7 +151,7 @@ async fn roll_back<DB: Store>(connection: &mut DB::Connection, delivery: &Delive
     let sql = format!("ROLLBACK TO SAVEPOINT {0}; RELEASE SAVEPOINT {0}", name(delivery));
     match execute::<DB>(connection, &sql).await {
         // If the handler cancelled a statement that then failed, sqlx reports that error here and sends nothing.
-        Err(error @ sqlx::Error::Database(_)) if DB::classify(&error) != DB::SENTINEL_MISSING => {
+        Err(error @ sqlx::Error::Database(_)) if !DB::is_sentinel_missing(&error) => {
             execute::<DB>(connection, &sql).await
         }
         result => result,
@@ -113,8 +159,8 @@ async fn roll_back<DB: Store>(connection: &mut DB::Connection, delivery: &Delive
 }
 
 async fn execute<DB: Store>(connection: &mut DB::Connection, statements: &str) -> sqlx::Result<()> {
-    let sql = AssertSqlSafe(format!("{statements}; {}", DB::REPLY_MARKER));
-    with_timeout(DB::execute_checked(connection, sql.into_sql_str())).await
+    let sql = &format!("{statements}; {}", DB::REPLY_MARKER);
+    with_timeout(DB::execute_checked(connection, sql)).await
 }
 
 /// Returns the savepoint's name. It is unique, so that nested deliveries never replace or end each other's savepoints.

@@ -1,47 +1,79 @@
 //! Applies the messages of each entity in the order of their numbers.
 
-use std::collections::{BTreeMap, HashSet};
-use std::time::Duration;
+use std::collections::{BTreeMap, HashMap};
 
-use super::delivery::Delivery;
+use super::delivery::{Decision, Delivery, Mode};
+use super::duplicates::compare_with_earlier;
+use crate::claim::{Claim, Position};
 use crate::error::Error;
-use crate::outcome::Outcome;
-use crate::store::interface::Store;
-use crate::store::rows::{NewPosition, PrimaryKey};
+use crate::options::Ties;
+use crate::store::interface::{LockWait, Store};
+use crate::store::rows::{NewPosition, PrimaryKey, Table};
 use crate::store::timeout::with_timeout;
 
-/// Marks late messages as `Stale`, and moves each entity to its last message that runs.
+/// Rejects a claim whose sequence options contradict each other or its number.
+pub(super) fn validate(claim: &Claim) -> sqlx::Result<()> {
+    let Claim { consumer, index, ties, .. } = *claim;
+    if let Some(first) = claim.consecutive_from {
+        let (&Some(Position { number, is_timestamp: false, .. }), Ties::Skip) = (&claim.position, ties) else {
+            let problem = "`consecutive_from` requires a `sequence` with an integer number, not a timestamp, and \
+                           cannot be combined with `ties = \"run\"`";
+            return Err(sqlx::Error::InvalidArgument(problem.to_owned()));
+        };
+        if number < first {
+            return Err(Error::BelowFirstNumber { consumer, first, number, index }.into());
+        }
+    }
+    // Only a key can tell a tie from a redelivery.
+    if ties == Ties::Run && claim.key.is_empty() {
+        return Err(Error::MissingKey { consumer, part: "key".to_owned(), index }.into());
+    }
+    Ok(())
+}
+
+/// Gives the messages the decisions that they would get one by one, and moves each entity to its last applied number.
 ///
-/// A batch gets the outcomes that its messages would get one by one. It locks its positions, decides in memory, and
-/// writes the result, with a constant number of statements for each [`Store::MAX_ROWS`] messages.
+/// It locks the positions, decides in memory, and writes the result, with a constant number of statements for each
+/// [`Store::MAX_ROWS`] messages.
 pub(super) async fn keep_order<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &mut Delivery<'_>,
-    lock_wait: Duration,
+    lock_wait: LockWait,
 ) -> sqlx::Result<()> {
-    if !delivery.has_new_messages() || delivery.claims.iter().all(|claim| claim.position.is_none()) {
-        return Ok(());
-    }
-    if delivery.claims.len() == 1
-        && let Some(position) = delivery.position_row(0)
-    {
-        if !with_timeout(DB::advance_position(connection, position, lock_wait)).await? {
-            delivery.work.outcomes[0] = Outcome::Stale;
+    // For one message that only has to be newer, a single statement does all three.
+    if let [Claim { consecutive_from: None, .. }] = delivery.claims {
+        if delivery.has_new_messages()
+            && let Some(position) = delivery.position_row(0)
+            && !with_timeout(DB::advance_position(connection, position, lock_wait)).await?
+        {
+            delivery.work.decisions[0] = Decision::Stale;
         }
         return Ok(());
     }
 
-    let new_keys = delivery.new_messages().filter_map(|index| PrimaryKey::of_claim(&delivery.claims[index])).collect();
+    let inserted = delivery.new_messages().filter_map(|index| PrimaryKey::of_claim(&delivery.claims[index]));
+    let mut new_keys = inserted.map(|key| (key, None)).collect();
     let mut entities = lock_entities::<DB>(connection, delivery, &new_keys, lock_wait).await?;
-    let outcomes = decide_in_order(delivery, new_keys, &mut entities);
-    // If nothing runs, the rollback undoes the inserts.
-    if outcomes.iter().any(Outcome::is_processed) {
-        write_positions::<DB>(connection, &entities).await?;
-        reassign_claims::<DB>(connection, delivery, &outcomes, lock_wait).await?;
+    let mut decisions = Vec::with_capacity(delivery.claims.len());
+    for (index, claim) in delivery.claims.iter().enumerate() {
+        match decide(delivery, index, &mut new_keys, &mut entities) {
+            Decision::Gap { expected } if delivery.mode != Mode::Batch => return Err(claim.gap_error(expected)),
+            decision => decisions.push(decision),
+        }
     }
-    delivery.work.outcomes = outcomes;
+
+    delivery.has_advanced = entities.values().any(|entity| entity.applied.is_some());
+    // Otherwise the rollback undoes the inserts.
+    if delivery.has_advanced || decisions.contains(&Decision::Run) {
+        write_positions::<DB>(connection, &entities).await?;
+        reassign_claims::<DB>(connection, delivery, &decisions, lock_wait).await?;
+    }
+    delivery.work.decisions = decisions;
     Ok(())
 }
+
+/// The keys that this delivery inserted, each with the message that runs for it once there is one.
+type NewKeys<'a> = HashMap<PrimaryKey<'a>, Option<usize>>;
 
 /// An entity whose position this transaction has locked.
 struct Entity<'a> {
@@ -49,24 +81,48 @@ struct Entity<'a> {
     first: NewPosition<'a>,
     /// Its number before this delivery, or `None` if it is new.
     previous: Option<i64>,
-    /// The position of its last message that runs.
+    /// The position of its last message that was applied.
     applied: Option<NewPosition<'a>>,
+}
+
+impl<'a> Entity<'a> {
+    /// Advances to `position` if the message is next. `by_key` is the decision that its key alone would give.
+    fn apply(&mut self, position: NewPosition<'a>, consecutive_from: Option<i64>, by_key: Decision) -> Decision {
+        let last = self.applied.map(|applied| applied.number).or(self.previous);
+        if last.is_some_and(|last| !position.follows(last)) {
+            return if by_key == Decision::Run { Decision::Stale } else { by_key };
+        }
+        // A consecutive number counts even if its key is known. Otherwise the entity would wait for it forever.
+        if let Some(first) = consecutive_from
+            && by_key != Decision::FingerprintMismatch
+        {
+            let expected = last.map_or(first, |last| first.max(last + 1));
+            if position.number != expected {
+                return Decision::Gap { expected };
+            }
+            self.applied = Some(position);
+        } else if by_key == Decision::Run {
+            self.applied = Some(position);
+        }
+        by_key
+    }
 }
 
 /// Sorted, so that two batches with the same entities cannot deadlock.
 type Entities<'a> = BTreeMap<PrimaryKey<'a>, Entity<'a>>;
 
-/// Locks and reads the position of every message that may run.
+/// Locks and reads the position of every message that may advance one.
 async fn lock_entities<'a, DB: Store>(
     connection: &mut DB::Connection,
     delivery: &Delivery<'a>,
-    new_keys: &HashSet<PrimaryKey<'a>>,
-    lock_wait: Duration,
+    new_keys: &NewKeys<'a>,
+    lock_wait: LockWait,
 ) -> sqlx::Result<Entities<'a>> {
     let mut entities = Entities::new();
     for (index, claim) in delivery.claims.iter().enumerate() {
-        let may_run = PrimaryKey::of_claim(claim).is_none_or(|key| new_keys.contains(&key));
-        if may_run && let Some(first) = delivery.position_row(index) {
+        let may_run = PrimaryKey::of_claim(claim).is_none_or(|key| new_keys.contains_key(&key));
+        let may_advance = may_run || claim.consecutive_from.is_some();
+        if may_advance && let Some(first) = delivery.position_row(index) {
             entities.entry(first.primary_key).or_insert(Entity { first, previous: None, applied: None });
         }
     }
@@ -88,32 +144,31 @@ async fn lock_entities<'a, DB: Store>(
     Ok(entities)
 }
 
-/// Goes through the messages in input order. Each one that runs uses up its key and advances its entity.
-fn decide_in_order<'a>(
+/// Decides about the next message in input order. If it runs, it uses up its key and advances its entity.
+fn decide<'a>(
     delivery: &Delivery<'a>,
-    mut unused_keys: HashSet<PrimaryKey<'a>>,
+    index: usize,
+    new_keys: &mut NewKeys<'a>,
     entities: &mut Entities<'a>,
-) -> Vec<Outcome<()>> {
-    let decide = |index: usize| {
-        let key = PrimaryKey::of_claim(&delivery.claims[index]);
-        if key.is_some_and(|key| !unused_keys.contains(&key)) {
-            return Outcome::Duplicate;
-        }
-        if let Some(position) = delivery.position_row(index)
-            && let Some(entity) = entities.get_mut(&position.primary_key)
-        {
-            let last = entity.applied.map(|applied| applied.number).or(entity.previous);
-            if last.is_some_and(|last| !position.follows(last)) {
-                return Outcome::Stale;
-            }
-            entity.applied = Some(position);
-        }
-        if let Some(key) = key {
-            unused_keys.remove(&key);
-        }
-        Outcome::Processed(())
+) -> Decision {
+    let claim = &delivery.claims[index];
+    let key_user = PrimaryKey::of_claim(claim).and_then(|key| new_keys.get_mut(&key));
+    let mut decision = match key_user.as_deref() {
+        Some(None) => Decision::Run,
+        Some(&Some(original)) => compare_with_earlier(delivery, index, original),
+        None => delivery.work.decisions[index].clone(),
     };
-    (0..delivery.claims.len()).map(decide).collect()
+    if let Some(position) = delivery.position_row(index)
+        && let Some(entity) = entities.get_mut(&position.primary_key)
+    {
+        decision = entity.apply(position, claim.consecutive_from, decision);
+    }
+    if decision == Decision::Run
+        && let Some(key_user) = key_user
+    {
+        *key_user = Some(index);
+    }
+    decision
 }
 
 /// Stores the last applied number of each entity, and deletes new entities for which nothing runs.
@@ -135,31 +190,31 @@ async fn write_positions<DB: Store>(connection: &mut DB::Connection, entities: &
         with_timeout(DB::update_positions(connection, chunk)).await?;
     }
     for chunk in unused.chunks(DB::MAX_ROWS) {
-        with_timeout(DB::delete_positions(connection, chunk)).await?;
+        with_timeout(DB::delete(connection, Table::POSITIONS, chunk)).await?;
     }
     Ok(())
 }
 
-/// Deletes the claims of stale messages. Where a later message runs with the same key, it inserts that message's claim.
+/// Deletes the claims of messages that do not run. Where a later one runs with the same key, it inserts its claim.
 async fn reassign_claims<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &Delivery<'_>,
-    outcomes: &[Outcome<()>],
-    lock_wait: Duration,
+    decisions: &[Decision],
+    lock_wait: LockWait,
 ) -> sqlx::Result<()> {
-    let mut stale = Vec::new();
+    let mut unused = Vec::new();
     let mut replacements = Vec::new();
-    for (index, outcome) in outcomes.iter().enumerate() {
+    for (index, decision) in decisions.iter().enumerate() {
         let Some(row) = delivery.claim_row(index) else { continue };
-        let was_inserted = delivery.work.outcomes[index].is_processed();
-        if was_inserted && !outcome.is_processed() {
-            stale.push(row.primary_key);
-        } else if !was_inserted && outcome.is_processed() {
+        let was_inserted = delivery.work.decisions[index] == Decision::Run;
+        if was_inserted && *decision != Decision::Run {
+            unused.push(row.primary_key);
+        } else if !was_inserted && *decision == Decision::Run {
             replacements.push(row);
         }
     }
-    for chunk in stale.chunks(DB::MAX_ROWS) {
-        with_timeout(DB::delete_claims(connection, chunk)).await?;
+    for chunk in unused.chunks(DB::MAX_ROWS) {
+        with_timeout(DB::delete(connection, Table::CLAIMS, chunk)).await?;
     }
     for chunk in replacements.chunks(DB::MAX_ROWS) {
         let inserted = with_timeout(DB::insert_claims(connection, chunk, lock_wait)).await?;

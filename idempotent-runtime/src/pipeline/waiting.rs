@@ -79,8 +79,10 @@ impl Turn {
     }
 
     /// Ends the turn after the database has answered, so that the next delivery gets its full `wait`.
-    pub(super) fn succeed(mut self) {
-        self.0.blocked_since = None;
+    pub(super) fn succeed(turn: &mut Option<Self>) {
+        if let Some(Self(mut queue)) = turn.take() {
+            queue.blocked_since = None;
+        }
     }
 }
 

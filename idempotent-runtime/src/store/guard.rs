@@ -1,12 +1,11 @@
 //! Keeps connections in an unknown state out of the pool.
 
-use std::time::Duration;
-
 use sqlx::pool::PoolConnection;
 use sqlx::{Connection as _, Pool};
 use tokio::time::{Instant, timeout};
 
-use super::interface::{Failure, Store};
+use super::errors::ErrorClass;
+use super::interface::Store;
 use super::timeout::{CLEANUP_TIMEOUT, RETRY_TIMEOUT, with_timeout};
 
 /// A pooled connection that is recovered or closed on drop, unless it was marked clean.
@@ -17,50 +16,53 @@ use super::timeout::{CLEANUP_TIMEOUT, RETRY_TIMEOUT, with_timeout};
 pub(crate) struct ConnectionGuard<DB: Store> {
     /// `None` only while the guard is being dropped.
     connection: Option<PoolConnection<DB>>,
-    is_clean: bool,
-    busy_timeout: Option<Duration>,
+    cleanup: Cleanup,
+}
+
+/// What a connection needs before the pool can reuse it.
+#[derive(Default)]
+pub(crate) struct Cleanup {
+    /// It needs nothing.
+    pub(crate) is_clean: bool,
+    /// SQL that restores a setting. See [`Store::begin`].
+    pub(crate) undo: Option<String>,
 }
 
 impl<DB: Store> ConnectionGuard<DB> {
     pub(crate) async fn acquire(pool: &Pool<DB>) -> sqlx::Result<Self> {
-        Ok(Self { connection: Some(pool.acquire().await?), is_clean: false, busy_timeout: None })
+        Ok(Self { connection: Some(pool.acquire().await?), cleanup: Cleanup::default() })
     }
 
     pub(crate) fn connection(&mut self) -> &mut DB::Connection {
         self.split().0
     }
 
-    /// Borrows the connection and its `is_clean` flag separately, so that a transaction can set the flag as it ends.
-    pub(crate) fn split(&mut self) -> (&mut DB::Connection, &mut bool) {
+    /// Borrows the connection and its cleanup separately, so that a transaction can mark it clean as it ends.
+    pub(crate) fn split(&mut self) -> (&mut DB::Connection, &mut Cleanup) {
         let Some(connection) = &mut self.connection else { unreachable!("only `drop` takes the connection") };
-        (connection, &mut self.is_clean)
+        (connection, &mut self.cleanup)
     }
 
     /// Returns the connection to the pool as it is.
     pub(crate) fn release(mut self) {
-        self.is_clean = true;
+        self.cleanup.is_clean = true;
     }
 
     /// Returns whether `error` came from a dead connection, in which case another connection may work.
     pub(crate) async fn is_dead(&mut self, error: &sqlx::Error) -> bool {
-        if DB::classify(error) != Failure::Unknown {
+        if DB::classify(error) != ErrorClass::Unknown {
             return false;
         }
         let ping = timeout(CLEANUP_TIMEOUT, self.connection().ping()).await;
         !matches!(ping, Ok(Ok(())))
     }
 
-    /// Reads [`Store::busy_timeout`], and restores it later if the connection is not released clean.
-    pub(crate) async fn save_busy_timeout(&mut self) -> sqlx::Result<Option<Duration>> {
-        self.busy_timeout = with_timeout(DB::busy_timeout(self.connection())).await?;
-        Ok(self.busy_timeout)
-    }
-
     /// Ends a failed claim attempt in the background, and then returns the connection to the pool.
     pub(crate) fn abandon(mut self) {
         tokio::spawn(async move {
             let has_ended = with_timeout(DB::abandon(self.connection())).await.is_ok();
-            if has_ended && self.busy_timeout.is_none() {
+            let (connection, cleanup) = self.split();
+            if has_ended && restore_settings::<DB>(connection, cleanup.undo.clone()).await {
                 self.release();
             }
         });
@@ -69,23 +71,23 @@ impl<DB: Store> ConnectionGuard<DB> {
 
 impl<DB: Store> Drop for ConnectionGuard<DB> {
     fn drop(&mut self) {
-        if !self.is_clean
+        if !self.cleanup.is_clean
             && let Some(connection) = self.connection.take()
         {
-            tokio::spawn(recover_or_close(connection, self.busy_timeout));
+            tokio::spawn(recover_or_close(connection, self.cleanup.undo.take()));
         }
     }
 }
 
-async fn recover_or_close<DB: Store>(mut connection: PoolConnection<DB>, busy_timeout: Option<Duration>) {
-    let is_reusable = async {
-        if let Some(original) = busy_timeout
-            && DB::set_busy_timeout(&mut connection, original).await.is_err()
-        {
-            return false;
-        }
-        DB::recover(&mut connection).await
-    };
+/// Runs [`Cleanup::undo`], and returns whether the connection has its settings back.
+async fn restore_settings<DB: Store>(connection: &mut DB::Connection, undo: Option<String>) -> bool {
+    let Some(sql) = undo else { return true };
+    with_timeout(DB::execute(connection, &sql)).await.is_ok()
+}
+
+async fn recover_or_close<DB: Store>(mut connection: PoolConnection<DB>, undo: Option<String>) {
+    let is_reusable =
+        async { DB::recover(&mut connection).await && restore_settings::<DB>(&mut connection, undo).await };
     if timeout(CLEANUP_TIMEOUT, is_reusable).await != Ok(true) {
         connection.close_on_drop();
     }

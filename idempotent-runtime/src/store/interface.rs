@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use sqlx::{SqlSafeStr, SqlStr, Transaction};
+use sqlx::{ColumnIndex, Decode, Row, Transaction};
 
-use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition};
+use super::errors::ErrorCodes;
+use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use crate::options::Isolation;
 
 /// A `Send` future that resolves to a database's reply.
@@ -12,39 +13,56 @@ pub(crate) trait Reply<T>: Future<Output = sqlx::Result<T>> + Send {}
 
 impl<T, F: Future<Output = sqlx::Result<T>> + Send> Reply<T> for F {}
 
-/// The meaning of an error from one of the library's own statements.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Failure {
-    /// A deadlock or serialization failure rolled the transaction back. An immediate retry may succeed.
-    Conflict,
-    /// The statement timed out waiting for another transaction.
-    Busy,
-    /// Another connection holds SQLite's write lock.
-    DatabaseLocked,
-    /// A unique index rejected the row.
-    UniqueViolation,
-    /// A table or column does not exist.
-    MissingTable,
-    /// A cursor or savepoint does not exist, because its transaction has ended.
-    TransactionEnded,
-    /// A failed statement aborted the transaction, which can only be rolled back.
-    TransactionAborted,
-    /// The connection cannot write, as after a failover.
-    ReadOnly,
-    /// The database rejected the statement for another reason.
-    Refused,
-    /// There is no reply that says whether the statement took effect.
-    Unknown,
+/// The kind of server behind a connection. sqlx does not say, so [`Store::identify`] asks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Server {
+    /// The one that the sqlx driver is named after.
+    #[default]
+    Standard,
+    Citus,
+    MariaDb,
+}
+
+/// How long a statement may wait for another transaction. Each kind of server has its own way to limit that.
+#[derive(Clone, Copy)]
+pub(crate) struct LockWait {
+    pub(crate) server: Server,
+    pub(crate) limit: Duration,
 }
 
 /// How to begin the transaction of a delivery.
 #[derive(Clone, Copy)]
-pub(crate) struct BeginOptions {
+pub(crate) struct BeginOptions<'a> {
     pub(crate) isolation: Option<Isolation>,
-    /// How long a statement may wait for another transaction.
-    pub(crate) lock_wait: Duration,
-    /// The connection's own [`Store::busy_timeout`], if `lock_wait` overrides it.
-    pub(crate) busy_timeout: Option<Duration>,
+    pub(crate) lock_wait: LockWait,
+    /// Whether the handler sets `wait`.
+    pub(crate) has_own_wait: bool,
+    /// How long the delivery has been blocked behind others in this process.
+    pub(crate) queued_for: Duration,
+    /// Whether the handler will run for several messages, one after the other.
+    pub(crate) is_shared: bool,
+    /// A claim that the store may insert in the same request. A duplicate then fails with a unique violation.
+    pub(crate) claim: Option<NewClaim<'a>>,
+}
+
+/// Whether to keep the handler's work.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Commit,
+    RollBack,
+}
+
+impl Verdict {
+    pub(crate) fn of<T, E>(handler_result: &Result<T, E>) -> Self {
+        if handler_result.is_ok() { Self::Commit } else { Self::RollBack }
+    }
+}
+
+/// One value of a row, as text or bytes. `None` is SQL `NULL`.
+pub(crate) type RawValue = Option<Vec<u8>>;
+
+pub(crate) fn to_text(value: RawValue) -> String {
+    String::from_utf8_lossy(&value.unwrap_or_default()).into_owned()
 }
 
 /// The result of inserting claims.
@@ -61,100 +79,68 @@ pub(crate) struct Scope {
     pub(crate) search_path: String,
 }
 
-/// The result of storing values for replay.
-pub(crate) enum Values {
-    Stored,
-    /// The caller must send this SQL with the request that ends the delivery.
-    Pending {
-        sql: String,
-    },
-}
-
-/// The SQL and the error codes of one database.
+/// The statements of one database.
 ///
 /// # The sentinel
 ///
 /// A delivery's transaction starts by creating a *sentinel*: a cursor (PostgreSQL) or a savepoint named
 /// `idempotent_claim`, which disappears when the transaction ends. The last request uses the sentinel and then commits.
 /// If the transaction was lost in between, that request fails and commits nothing.
-pub(crate) trait Store: sqlx::Database {
+pub(crate) trait Store: sqlx::Database + ErrorCodes {
     /// The most rows that one call may be given.
     const MAX_ROWS: usize = 1000;
-    /// The most messages of a batch that share a transaction. More would gain little, and hold their locks longer.
-    const MAX_GROUP: usize = 1000;
     /// How long a statement waits for a lock while the pool is short of connections.
     const SHORT_LOCK_WAIT: Duration = Duration::from_millis(50);
-    /// Whether the database runs in this process, so that a statement costs no network round trip.
-    const IS_EMBEDDED: bool = false;
-    /// Whether statements autocommit once the delivery's transaction has ended.
-    const AUTOCOMMITS_AFTER_END: bool = true;
-
     /// Fails if the sentinel is missing, and leaves it in place otherwise.
     const CHECK_SENTINEL: &'static str = "RELEASE SAVEPOINT idempotent_claim; SAVEPOINT idempotent_claim";
-    /// How a statement fails if its cursor or savepoint is missing.
-    const SENTINEL_MISSING: Failure = Failure::TransactionEnded;
-    /// Uses the sentinel and commits.
-    const COMMIT: &'static str;
-    /// Uses the sentinel and rolls back.
-    const ROLLBACK: &'static str;
     /// Ends what remains of a lost transaction, so that the next statement sees committed data.
     const RESET_TRANSACTION: &'static str;
     /// The query that ends each request given to [`execute_checked`](Self::execute_checked).
     const REPLY_MARKER: &'static str = "SELECT 'idempotent_claim'";
 
-    /// Begins a transaction and creates the sentinel.
-    fn begin(connection: &mut Self::Connection, options: BeginOptions) -> impl Reply<Transaction<'_, Self>>;
+    fn identify(connection: &mut Self::Connection) -> impl Reply<Server>;
 
-    /// Begins a transaction and inserts one claim.
+    /// Begins a transaction and creates the sentinel. Also returns [`BeginOptions::claim`] if it inserted that.
     ///
-    /// A store may report a duplicate as [`Failure::UniqueViolation`]. It then implements
-    /// [`confirm_duplicate`](Self::confirm_duplicate).
-    fn begin_and_insert<'c>(
+    /// While a setting is changed that a rollback would not restore, `undo` holds the SQL that does.
+    fn begin<'c>(
         connection: &'c mut Self::Connection,
-        options: BeginOptions,
-        claim: NewClaim<'_>,
-    ) -> impl Reply<(Transaction<'c, Self>, Inserted)> {
-        async move {
-            let mut transaction = Self::begin(connection, options).await?;
-            let inserted = Self::insert_claims(&mut transaction, &[claim], options.lock_wait).await?;
-            Ok((transaction, inserted))
-        }
+        options: BeginOptions<'_>,
+        undo: &mut Option<String>,
+    ) -> impl Reply<(Transaction<'c, Self>, Option<Inserted>)>;
+
+    /// Keeps sqlx from ending the transaction when the handler cancels a nested `begin()`, if that needs no network.
+    fn protect(_connection: &mut Self::Connection) -> impl Reply<()> {
+        async { Ok(()) }
     }
 
-    /// Returns whether a unique violation came from this claim, and not from an index that the application added.
-    /// If so, it also does the work of [`end_skipped`](Self::end_skipped).
-    fn confirm_duplicate(_connection: &mut Self::Connection, _claim: PrimaryKey<'_>) -> impl Reply<bool> {
-        async { Ok(false) }
-    }
+    /// Returns the request that uses the sentinel and then ends the transaction.
+    fn end_transaction(server: Server, verdict: Verdict) -> &'static str;
 
     /// Ends a transaction that found no new message. On success, the commits this connection observed are durable.
-    fn end_skipped(connection: &mut Self::Connection) -> impl Reply<()> {
-        Self::abandon(connection)
-    }
+    ///
+    /// `rejected` is a claim that made [`begin`](Self::begin) fail with a unique violation. Returns `false` if that claim
+    /// does not exist, so that the violation came from an index that the application added.
+    fn end_skipped(
+        connection: &mut Self::Connection,
+        server: Server,
+        rejected: Option<NewClaim<'_>>,
+    ) -> impl Reply<bool>;
 
     /// Ends a transaction in which the handler never ran.
     fn abandon(connection: &mut Self::Connection) -> impl Reply<()> {
-        Self::execute_checked(connection, Self::RESET_TRANSACTION.into_sql_str())
+        Self::execute_checked(connection, Self::RESET_TRANSACTION)
     }
 
     /// Waits for a cancelled or failed delivery to end on the server. Returns whether the connection can be reused.
     fn recover(connection: &mut Self::Connection) -> impl Future<Output = bool> + Send;
 
-    /// Creates a savepoint in the caller's transaction. Returns `false` if there is no usable transaction.
-    fn create_savepoint(connection: &mut Self::Connection, name: &str) -> impl Reply<bool>;
+    /// Creates a savepoint in the caller's transaction and identifies the server. Returns `None` if there is no usable
+    /// transaction.
+    fn create_savepoint(connection: &mut Self::Connection, name: &str) -> impl Reply<Option<Server>>;
 
     /// Ensures that when the caller's transaction commits, the commits it observed are durable too.
-    fn sync_on_commit(_connection: &mut Self::Connection) -> impl Reply<()> {
-        async { Ok(()) }
-    }
-
-    /// Returns how long the connection waits for locks, if that cannot be set for a single statement.
-    fn busy_timeout(_connection: &mut Self::Connection) -> impl Reply<Option<Duration>> {
-        async { Ok(None) }
-    }
-
-    /// Restores the value of [`busy_timeout`](Self::busy_timeout).
-    fn set_busy_timeout(_connection: &mut Self::Connection, _timeout: Duration) -> impl Reply<()> {
+    fn sync_on_commit(_connection: &mut Self::Connection, _server: Server) -> impl Reply<()> {
         async { Ok(()) }
     }
 
@@ -162,36 +148,38 @@ pub(crate) trait Store: sqlx::Database {
     fn insert_claims(
         connection: &mut Self::Connection,
         claims: &[NewClaim<'_>],
-        lock_wait: Duration,
+        lock_wait: LockWait,
     ) -> impl Reply<Inserted>;
 
     /// Reads a claim without waiting for other transactions.
-    fn fetch_claim(connection: &mut Self::Connection, claim: PrimaryKey<'_>) -> impl Reply<Option<StoredClaim>>;
+    fn fetch_claim(connection: &mut Self::Connection, claim: PrimaryKey<'_>) -> impl Reply<Option<StoredClaim>> {
+        async move { Ok(Self::fetch_duplicates(connection, &[claim]).await?.pop()) }
+    }
 
     /// Reads claims that an insert has reported as duplicates, in any order.
     fn fetch_duplicates(connection: &mut Self::Connection, claims: &[PrimaryKey<'_>]) -> impl Reply<Vec<StoredClaim>>;
 
-    fn delete_claims(connection: &mut Self::Connection, claims: &[PrimaryKey<'_>]) -> impl Reply<()>;
+    fn delete(connection: &mut Self::Connection, table: Table, keys: &[PrimaryKey<'_>]) -> impl Reply<()>;
 
-    /// Stores values for replay.
+    /// Stores values for replay. If it returns SQL, the request that ends the delivery must begin with that.
     fn store_values(
         connection: &mut Self::Connection,
         values: &[NewValue<'_>],
         scope: Option<&Scope>,
-    ) -> impl Reply<Values>;
+    ) -> impl Reply<Option<&'static str>>;
 
     /// Locks a position, and writes it if it [follows](NewPosition::follows) the stored one. Returns whether it did.
     fn advance_position(
         connection: &mut Self::Connection,
         position: NewPosition<'_>,
-        lock_wait: Duration,
+        lock_wait: LockWait,
     ) -> impl Reply<bool>;
 
     /// Locks positions in order, inserting those that do not exist. Returns all of them, in any order.
     fn lock_positions(
         connection: &mut Self::Connection,
         positions: &[NewPosition<'_>],
-        lock_wait: Duration,
+        lock_wait: LockWait,
     ) -> impl Reply<Vec<StoredPosition>>;
 
     /// Overwrites positions that this transaction has locked.
@@ -202,30 +190,44 @@ pub(crate) trait Store: sqlx::Database {
         position: PrimaryKey<'_>,
     ) -> impl Reply<Option<StoredPosition>>;
 
-    fn delete_positions(connection: &mut Self::Connection, positions: &[PrimaryKey<'_>]) -> impl Reply<()>;
-
     /// Deletes a limited number of expired claims in a transaction of its own, and returns that number.
     fn purge_batch(connection: &mut Self::Connection) -> impl Reply<u64>;
 
     /// Reads the database's clock, in microseconds since 1970.
     fn now(connection: &mut Self::Connection) -> impl Reply<i64>;
 
-    /// Sends statements in one request, and returns the first column of the last row if it is text.
-    fn execute(connection: &mut Self::Connection, sql: SqlStr) -> impl Reply<Option<String>>;
+    /// Sends unprepared statements in one request, and returns their rows, whatever the types of their columns.
+    fn fetch_raw(connection: &mut Self::Connection, sql: &str) -> impl Reply<Vec<Vec<RawValue>>>;
+
+    /// Sends statements in one request, and returns their last value. It is empty if there is none.
+    fn execute(connection: &mut Self::Connection, sql: &str) -> impl Reply<String> {
+        let request = Self::fetch_raw(connection, sql);
+        async { Ok(to_text(request.await?.pop().and_then(|mut row| row.pop()?))) }
+    }
 
     /// Sends statements whose last row is `idempotent_claim`, and checks that this row arrives.
     ///
     /// If the handler cancelled a ping or a `COPY`, sqlx reads each reply one request late. Without the check, the reply
     /// to an earlier request would pass for a successful commit.
-    fn execute_checked(connection: &mut Self::Connection, sql: SqlStr) -> impl Reply<()> {
-        async {
-            match Self::execute(connection, sql).await?.as_deref() {
-                Some("idempotent_claim") => Ok(()),
-                _ => Err(sqlx::Error::Protocol("received the reply to an earlier request".to_owned())),
-            }
-        }
+    fn execute_checked(connection: &mut Self::Connection, sql: &str) -> impl Reply<()> {
+        let request = Self::execute(connection, sql);
+        async { expect_reply(&request.await?, "idempotent_claim") }
     }
+}
 
-    /// Classifies an error by its SQLSTATE or error number.
-    fn classify(error: &sqlx::Error) -> Failure;
+/// Fails unless the last value of a request is the constant that it selected.
+pub(crate) fn expect_reply(reply: &str, expected: &str) -> sqlx::Result<()> {
+    if reply != expected {
+        return Err(sqlx::Error::Protocol("received the reply to an earlier request".to_owned()));
+    }
+    Ok(())
+}
+
+/// Reads every column of a row as `V`, a type that the driver can decode any column as.
+pub(super) fn raw_values<'r, R: Row, V>(row: &'r R) -> sqlx::Result<Vec<RawValue>>
+where
+    V: Decode<'r, R::Database> + Into<Vec<u8>>,
+    usize: ColumnIndex<R>,
+{
+    (0..row.len()).map(|column| Ok(row.try_get_unchecked::<Option<V>, _>(column)?.map(V::into))).collect()
 }

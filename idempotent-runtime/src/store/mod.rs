@@ -1,5 +1,7 @@
-//! Database access: SQL, error codes and connection handling.
+//! Database access: SQL, error codes and connection handling. Each database has one folder.
 
+pub(crate) mod batch;
+pub(crate) mod errors;
 pub(crate) mod guard;
 pub(crate) mod interface;
 #[cfg(feature = "mysql")]
@@ -8,8 +10,6 @@ mod mysql;
 mod postgres;
 pub(crate) mod rows;
 pub(crate) mod schema;
-#[cfg_attr(not(feature = "testing"), allow(dead_code, reason = "only `testing::check` takes snapshots"))]
-pub(crate) mod snapshot;
 #[cfg(feature = "sqlite")]
 mod sqlite;
 pub(crate) mod timeout;

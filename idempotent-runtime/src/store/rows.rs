@@ -4,6 +4,19 @@ use super::token::FORMAT_1_TOKEN;
 use crate::claim::Claim;
 use crate::options::Ties;
 
+/// One of the library's two tables.
+#[derive(Clone, Copy)]
+pub(crate) struct Table {
+    pub(super) name: &'static str,
+    /// The column that holds [`PrimaryKey::name`].
+    pub(super) name_column: &'static str,
+}
+
+impl Table {
+    pub(crate) const CLAIMS: Self = Self { name: "processed_messages", name_column: "key" };
+    pub(crate) const POSITIONS: Self = Self { name: "processed_messages_positions", name_column: "entity" };
+}
+
 /// The primary key of a claim or a position. All three parts are visible ASCII.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct PrimaryKey<'a> {

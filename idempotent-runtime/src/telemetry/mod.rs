@@ -2,14 +2,12 @@
 
 #[cfg(feature = "metrics")]
 mod counters;
-mod in_span;
 
 use std::time::Duration;
 
 use tracing::Span;
 use tracing::field::Empty;
 
-pub(crate) use self::in_span::in_span;
 use crate::claim::Claim;
 use crate::error::Error;
 

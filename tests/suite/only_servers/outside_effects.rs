@@ -10,10 +10,6 @@ async fn check_detects_a_write_outside_the_transaction() {
     let inside = async |n: u64| {
         deliver(&world.pool, &claim(&n.to_string()), async |tx| {
             world.run("INSERT INTO effects VALUES ('beside')").await;
-            // A delivery's number of polls varies with load. Leave enough of them here for a cancellation to hit.
-            for _ in 0..30 {
-                tokio::task::yield_now().await;
-            }
             record(tx, "own").await
         })
         .await

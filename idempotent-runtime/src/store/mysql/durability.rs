@@ -6,83 +6,101 @@
 
 use sqlx::{AssertSqlSafe, Executor as _, MySqlConnection, Row as _};
 
-use super::dialect::{MYSQL_RESTORE_WAIT, mariadb_only, mysql_only};
+use super::lock_wait::RESTORE_SESSION;
 use super::sql::{RESTORE_AUTOCOMMIT, key_literals};
-use crate::store::rows::PrimaryKey;
+use crate::store::interface::Server;
+use crate::store::rows::NewClaim;
 
-/// The settings under which a commit is durable before it is visible. These are cheap enough to read each time.
-const HAS_SYNCED_BINLOG: &str = concat!(
-    "@@log_bin AND @@sql_log_bin AND @@sync_binlog = 1 AND @@innodb_flush_log_at_trx_commit IN (1, 3) ",
-    mariadb_only!("AND NOT (@@rpl_semi_sync_master_enabled AND @@rpl_semi_sync_master_wait_point = 'AFTER_COMMIT')"),
-);
+/// Inserts and deletes a row if `@idempotent_sync` is set. The row expires last, beyond the gaps that deleting old
+/// claims locks.
+fn write_sync_row(server: Server) -> String {
+    let limit_wait = if server == Server::MariaDb { "SET STATEMENT innodb_lock_wait_timeout = 5 FOR" } else { "" };
+    format!(
+        "{limit_wait} INSERT INTO processed_messages (consumer, sender, `key`, processed_at, expires_at, token)
+        SELECT 'idempotent', 'sync', connection_id(), UTC_TIMESTAMP(6), '9999-12-31', 0 FROM DUAL WHERE @idempotent_sync;
+        DELETE FROM processed_messages
+        WHERE consumer = 'idempotent' AND sender = 'sync' AND `key` = CONVERT(connection_id() USING ascii)
+            AND @idempotent_sync"
+    )
+}
+
+/// Tests for the settings under which a commit is durable before it is visible. These are cheap enough to read each time.
+fn has_synced_binlog(server: Server) -> String {
+    const IS_SYNCED: &str =
+        "@@log_bin AND @@sql_log_bin AND @@sync_binlog = 1 AND @@innodb_flush_log_at_trx_commit IN (1, 3)";
+    const WAITS_LATE: &str = "@@rpl_semi_sync_master_enabled AND @@rpl_semi_sync_master_wait_point = 'AFTER_COMMIT'";
+    if server == Server::MariaDb { format!("{IS_SYNCED} AND NOT ({WAITS_LATE})") } else { IS_SYNCED.to_owned() }
+}
 
 /// Checks the remaining conditions, once for each connection and after it has committed a write.
 ///
 /// That write must have gone through two-phase commit, which a `binlog-ignore-db` filter prevents. Galera, InnoDB's own
 /// binary log, and a replica that is awaited only after the commit all rule out the shortcut.
-const DETECT_TWO_PHASE_COMMIT: &str = concat!(
-    "SET @idempotent_two_phase = 0;
-    SET @idempotent_two_phase = coalesce(",
-    mariadb_only!("@@last_gtid <> ''"),
-    mysql_only!(
-        "(SELECT variable_value > 0 FROM performance_schema.session_status WHERE variable_name = 'Handler_prepare')"
-    ),
-    ", 0) AND NOT EXISTS (SELECT 1 FROM ",
-    mariadb_only!("information_schema.global_variables"),
-    mysql_only!("performance_schema.global_variables"),
-    " WHERE (variable_name = 'wsrep_on' AND variable_value = 'ON')
-        OR (variable_name = 'binlog_storage_engine' AND variable_value <> '') ",
-    mysql_only!("OR (variable_name LIKE 'rpl_semi_sync_%_wait_point' AND variable_value = 'AFTER_COMMIT')"),
-    ")",
-);
-
-/// Inserts and deletes a row if `@idempotent_sync` is set. The row expires last, beyond the gaps that deleting old
-/// claims locks.
-const WRITE_SYNC_ROW: &str = concat!(
-    mariadb_only!("SET STATEMENT innodb_lock_wait_timeout = 5 FOR"),
-    " INSERT INTO processed_messages (consumer, sender, `key`, processed_at, expires_at, token)
-    SELECT 'idempotent', 'sync', connection_id(), UTC_TIMESTAMP(6), '9999-12-31', 0 FROM DUAL WHERE @idempotent_sync;
-    DELETE FROM processed_messages
-    WHERE consumer = 'idempotent' AND sender = 'sync' AND `key` = CONVERT(connection_id() USING ascii)
-        AND @idempotent_sync",
-);
-
-fn needs_sync() -> String {
-    format!("({HAS_SYNCED_BINLOG} AND @idempotent_two_phase) IS NOT TRUE")
+fn detect_two_phase_commit(server: Server) -> &'static str {
+    if server == Server::MariaDb {
+        "SET @idempotent_two_phase = 0;
+        SET @idempotent_two_phase = coalesce(@@last_gtid <> '', 0) AND NOT EXISTS (
+            SELECT 1 FROM information_schema.global_variables
+            WHERE (variable_name = 'wsrep_on' AND variable_value = 'ON')
+                OR (variable_name = 'binlog_storage_engine' AND variable_value <> '')
+        )"
+    } else {
+        "SET @idempotent_two_phase = 0;
+        SET @idempotent_two_phase = EXISTS (
+            SELECT 1 FROM performance_schema.session_status WHERE variable_name = 'Handler_prepare' AND variable_value > 0
+        ) AND NOT EXISTS (
+            SELECT 1 FROM performance_schema.global_variables
+            WHERE (variable_name = 'wsrep_on' AND variable_value = 'ON')
+                OR (variable_name LIKE 'rpl_semi_sync_%_wait_point' AND variable_value = 'AFTER_COMMIT')
+        )"
+    }
 }
 
-/// Returns whether a claim exists. If it does, it is durable and the transaction has ended.
-pub(super) async fn confirm_duplicate(connection: &mut MySqlConnection, claim: PrimaryKey<'_>) -> sqlx::Result<bool> {
-    let sql = format!(
-        "SELECT {} AS needs_sync FROM processed_messages WHERE (consumer, sender, `key`) = ({}); \
+fn needs_sync(server: Server) -> String {
+    format!("({} AND @idempotent_two_phase) IS NOT TRUE", has_synced_binlog(server))
+}
+
+/// Returns whether another delivery wrote this claim. If so, it is durable and the transaction has ended.
+pub(super) async fn confirm_duplicate(
+    connection: &mut MySqlConnection,
+    server: Server,
+    claim: NewClaim<'_>,
+) -> sqlx::Result<bool> {
+    let mut sql = format!(
+        "SELECT {} AS needs_sync FROM processed_messages WHERE (consumer, sender, `key`) = ({}) AND token <> {}; \
          ROLLBACK; \
-         {RESTORE_AUTOCOMMIT}; \
-         {MYSQL_RESTORE_WAIT}",
-        needs_sync(),
-        key_literals(claim)
+         {RESTORE_AUTOCOMMIT}",
+        needs_sync(server),
+        key_literals(claim.primary_key),
+        claim.token
     );
+    if server != Server::MariaDb {
+        sql = format!("{sql}; {RESTORE_SESSION}");
+    }
     let rows = connection.fetch_all(AssertSqlSafe(sql)).await?;
     let Some(row) = rows.first() else { return Ok(false) };
     if row.try_get("needs_sync")? {
-        roll_back_and_sync(connection).await?;
+        roll_back_and_sync(connection, server).await?;
     }
     Ok(true)
 }
 
 /// Rolls back, and commits a write if the server's settings call for it.
-pub(super) async fn roll_back_and_sync(connection: &mut MySqlConnection) -> sqlx::Result<()> {
+pub(super) async fn roll_back_and_sync(connection: &mut MySqlConnection, server: Server) -> sqlx::Result<()> {
     let sql = format!(
         "ROLLBACK; \
          SET autocommit = 0, @idempotent_sync = {}; \
-         {WRITE_SYNC_ROW}; \
+         {}; \
          COMMIT; \
          {RESTORE_AUTOCOMMIT}; \
-         SELECT {HAS_SYNCED_BINLOG} AND @idempotent_two_phase IS NULL AS should_detect",
-        needs_sync()
+         SELECT {} AND @idempotent_two_phase IS NULL AS should_detect",
+        needs_sync(server),
+        write_sync_row(server),
+        has_synced_binlog(server)
     );
     let rows = connection.fetch_all(AssertSqlSafe(sql)).await?;
     if rows.last().ok_or(sqlx::Error::RowNotFound)?.try_get("should_detect")? {
-        match connection.execute(DETECT_TWO_PHASE_COMMIT).await {
+        match connection.execute(detect_two_phase_commit(server)).await {
             // If the server refuses to answer, the connection keeps syncing.
             Ok(_) | Err(sqlx::Error::Database(_)) => {}
             Err(error) => return Err(error),
@@ -92,7 +110,7 @@ pub(super) async fn roll_back_and_sync(connection: &mut MySqlConnection) -> sqlx
 }
 
 /// Adds the write to the open transaction, so that its commit flushes the log even if it wrote nothing else.
-pub(super) async fn sync_on_commit(connection: &mut MySqlConnection) -> sqlx::Result<()> {
-    let sql = format!("SET @idempotent_sync = {}; {WRITE_SYNC_ROW}", needs_sync());
+pub(super) async fn sync_on_commit(connection: &mut MySqlConnection, server: Server) -> sqlx::Result<()> {
+    let sql = format!("SET @idempotent_sync = {}; {}", needs_sync(server), write_sync_row(server));
     connection.execute(AssertSqlSafe(sql)).await.map(drop)
 }

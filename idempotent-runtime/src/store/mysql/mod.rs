@@ -1,46 +1,31 @@
-//! MySQL and MariaDB. SQL for only one of them is marked with `mysql_only!` or `mariadb_only!`.
+//! MySQL and MariaDB.
 //!
 //! The sentinel is a savepoint. `COMMIT`, `ROLLBACK`, DDL and a lost deadlock all remove it.
 
-mod dialect;
+mod batch;
 mod durability;
+mod errors;
+mod lock_wait;
+mod schema;
 mod sql;
 
 use std::collections::HashMap;
 use std::time::Duration;
 
-use sqlx::mysql::{MySqlConnection, MySqlDatabaseError, MySqlRow};
 use sqlx::{
-    AssertSqlSafe, Connection as _, Executor as _, FromRow, MySql, MySqlTransaction, Row as _, SqlSafeStr as _, SqlStr,
+    AssertSqlSafe, Connection as _, Executor as _, FromRow, MySql, MySqlConnection, MySqlTransaction, Row as _,
 };
 
-use self::dialect::{MYSQL_RESTORE_WAIT, mariadb_limit_wait, mariadb_only, mysql_limit_wait};
-use super::interface::{BeginOptions, Failure, Inserted, Scope, Store, Values};
-use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition};
-
-/// Uses the sentinel, ends the transaction with `$statement`, and restores the application's `autocommit`.
-macro_rules! end_transaction {
-    ($statement:literal) => {
-        concat!(
-            mariadb_only!("BEGIN NOT ATOMIC"),
-            " RELEASE SAVEPOINT idempotent_claim; ",
-            $statement,
-            "; SET autocommit = coalesce(@idempotent_autocommit, 1)",
-            mariadb_only!("; END"),
-            "; SELECT _ascii'idempotent_claim'",
-        )
-    };
-}
+use self::lock_wait::{RESTORE_SESSION, fetch_bounded};
+use super::errors::ErrorCodes as _;
+use super::interface::{BeginOptions, Inserted, LockWait, RawValue, Scope, Server, Store, Verdict, raw_values};
+use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 
 impl Store for MySql {
     // The longest rows still fit a `max_allowed_packet` of 1 MiB.
     const MAX_ROWS: usize = 500;
     // InnoDB counts whole seconds.
     const SHORT_LOCK_WAIT: Duration = Duration::from_secs(1);
-    const AUTOCOMMITS_AFTER_END: bool = false;
-
-    const COMMIT: &str = end_transaction!("COMMIT");
-    const ROLLBACK: &str = end_transaction!("ROLLBACK");
     const RESET_TRANSACTION: &str = "
         ROLLBACK;
         UNLOCK TABLES;
@@ -48,30 +33,49 @@ impl Store for MySql {
         SELECT _ascii'idempotent_claim'";
     const REPLY_MARKER: &str = "SELECT _ascii'idempotent_claim'";
 
-    async fn begin(connection: &mut MySqlConnection, options: BeginOptions) -> sqlx::Result<MySqlTransaction<'_>> {
-        connection.begin_with(AssertSqlSafe(sql::begin(options))).await
+    async fn identify(connection: &mut MySqlConnection) -> sqlx::Result<Server> {
+        Ok(server(&Self::execute(connection, "SELECT version()").await?))
     }
 
-    async fn begin_and_insert<'c>(
+    async fn begin<'c>(
         connection: &'c mut MySqlConnection,
-        options: BeginOptions,
-        claim: NewClaim<'_>,
-    ) -> sqlx::Result<(MySqlTransaction<'c>, Inserted)> {
-        let transaction = connection.begin_with(AssertSqlSafe(sql::begin_and_insert(options, claim))).await?;
-        Ok((transaction, Inserted { tokens: vec![claim.token], scope: None }))
+        mut options: BeginOptions<'_>,
+        undo: &mut Option<String>,
+    ) -> sqlx::Result<(MySqlTransaction<'c>, Option<Inserted>)> {
+        if options.is_shared {
+            options.isolation = batch::isolation(connection, options).await?;
+        }
+        let sql = match options.claim {
+            None => sql::begin(options.isolation),
+            Some(claim) if options.lock_wait.server == Server::MariaDb => {
+                sql::begin_and_insert_on_mariadb(options, claim)
+            }
+            Some(claim) => {
+                *undo = Some(RESTORE_SESSION.to_owned());
+                sql::begin_and_insert_on_mysql(options, claim)
+            }
+        };
+        let transaction = connection.begin_with(AssertSqlSafe(sql)).await?;
+        Ok((transaction, options.claim.map(|claim| Inserted { tokens: vec![claim.token], scope: None })))
     }
 
-    async fn confirm_duplicate(connection: &mut MySqlConnection, claim: PrimaryKey<'_>) -> sqlx::Result<bool> {
-        durability::confirm_duplicate(connection, claim).await
+    fn end_transaction(server: Server, verdict: Verdict) -> &'static str {
+        match verdict {
+            Verdict::Commit if server == Server::MariaDb => sql::COMMIT_ON_MARIADB,
+            Verdict::Commit => sql::COMMIT,
+            Verdict::RollBack => sql::ROLLBACK,
+        }
     }
 
-    async fn end_skipped(connection: &mut MySqlConnection) -> sqlx::Result<()> {
-        durability::roll_back_and_sync(connection).await
-    }
-
-    async fn abandon(connection: &mut MySqlConnection) -> sqlx::Result<()> {
-        let sql = format!("{}; {MYSQL_RESTORE_WAIT}", Self::RESET_TRANSACTION);
-        Self::execute_checked(connection, AssertSqlSafe(sql).into_sql_str()).await
+    async fn end_skipped(
+        connection: &mut MySqlConnection,
+        server: Server,
+        rejected: Option<NewClaim<'_>>,
+    ) -> sqlx::Result<bool> {
+        match rejected {
+            Some(claim) => durability::confirm_duplicate(connection, server, claim).await,
+            None => durability::roll_back_and_sync(connection, server).await.map(|()| true),
+        }
     }
 
     /// Always returns `false`: sqlx can misread a connection after a statement was cancelled while being prepared.
@@ -80,24 +84,24 @@ impl Store for MySql {
         false
     }
 
-    async fn create_savepoint(connection: &mut MySqlConnection, name: &str) -> sqlx::Result<bool> {
+    async fn create_savepoint(connection: &mut MySqlConnection, name: &str) -> sqlx::Result<Option<Server>> {
         // Outside a transaction, SAVEPOINT succeeds and does nothing. Releasing it reveals that.
-        let sql = format!("SAVEPOINT {name}; RELEASE SAVEPOINT {name}; SAVEPOINT {name}");
-        match connection.execute(AssertSqlSafe(sql)).await {
-            Ok(_) => Ok(true),
-            Err(error) if Self::classify(&error) == Failure::TransactionEnded => Ok(false),
+        let sql = format!("SAVEPOINT {name}; RELEASE SAVEPOINT {name}; SAVEPOINT {name}; SELECT version()");
+        match Self::execute(connection, &sql).await {
+            Ok(version) => Ok(Some(server(&version))),
+            Err(error) if Self::is_sentinel_missing(&error) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    async fn sync_on_commit(connection: &mut MySqlConnection) -> sqlx::Result<()> {
-        durability::sync_on_commit(connection).await
+    async fn sync_on_commit(connection: &mut MySqlConnection, server: Server) -> sqlx::Result<()> {
+        durability::sync_on_commit(connection, server).await
     }
 
     async fn insert_claims(
         connection: &mut MySqlConnection,
         claims: &[NewClaim<'_>],
-        lock_wait: Duration,
+        lock_wait: LockWait,
     ) -> sqlx::Result<Inserted> {
         let rows = fetch_bounded(connection, &sql::insert_claims(claims), lock_wait).await?;
         let count: i64 = rows.first().ok_or(sqlx::Error::RowNotFound)?.try_get(0)?;
@@ -135,26 +139,26 @@ impl Store for MySql {
         fetch_claims(connection, sql::fetch_latest_claims(claims, "value")).await
     }
 
-    async fn delete_claims(connection: &mut MySqlConnection, claims: &[PrimaryKey<'_>]) -> sqlx::Result<()> {
-        connection.execute(AssertSqlSafe(sql::delete("processed_messages", "`key`", claims))).await.map(drop)
+    async fn delete(connection: &mut MySqlConnection, table: Table, keys: &[PrimaryKey<'_>]) -> sqlx::Result<()> {
+        connection.execute(AssertSqlSafe(sql::delete(table, keys))).await.map(drop)
     }
 
     async fn store_values(
         connection: &mut MySqlConnection,
         values: &[NewValue<'_>],
         _scope: Option<&Scope>,
-    ) -> sqlx::Result<Values> {
+    ) -> sqlx::Result<Option<&'static str>> {
         for NewValue { primary_key: key, token, json } in values {
             let query = sqlx::query(sql::STORE_VALUE).bind(json).bind(key.consumer).bind(key.sender).bind(key.name);
             query.bind(token).execute(&mut *connection).await?;
         }
-        Ok(Values::Stored)
+        Ok(None)
     }
 
     async fn advance_position(
         connection: &mut MySqlConnection,
         position: NewPosition<'_>,
-        lock_wait: Duration,
+        lock_wait: LockWait,
     ) -> sqlx::Result<bool> {
         // The count of affected rows does not tell a new row from an unchanged one. The token does.
         let stored = upsert_positions(connection, &sql::advance_position(position), &[position], lock_wait).await?;
@@ -164,7 +168,7 @@ impl Store for MySql {
     async fn lock_positions(
         connection: &mut MySqlConnection,
         positions: &[NewPosition<'_>],
-        lock_wait: Duration,
+        lock_wait: LockWait,
     ) -> sqlx::Result<Vec<StoredPosition>> {
         upsert_positions(connection, &sql::lock_positions(positions), positions, lock_wait).await
     }
@@ -182,13 +186,9 @@ impl Store for MySql {
         Ok(query.fetch_optional(connection).await?.map(StoredPosition::new))
     }
 
-    async fn delete_positions(connection: &mut MySqlConnection, positions: &[PrimaryKey<'_>]) -> sqlx::Result<()> {
-        let sql = sql::delete("processed_messages_positions", "entity", positions);
-        connection.execute(AssertSqlSafe(sql)).await.map(drop)
-    }
-
     async fn purge_batch(connection: &mut MySqlConnection) -> sqlx::Result<u64> {
-        Ok(connection.execute(sql::PURGE).await?.rows_affected())
+        let sql = sql::purge(Self::identify(connection).await?);
+        Ok(connection.execute(AssertSqlSafe(sql)).await?.rows_affected())
     }
 
     async fn now(connection: &mut MySqlConnection) -> sqlx::Result<i64> {
@@ -197,50 +197,13 @@ impl Store for MySql {
             .await
     }
 
-    async fn execute(connection: &mut MySqlConnection, sql: SqlStr) -> sqlx::Result<Option<String>> {
-        let rows = sqlx::raw_sql(sql).fetch_all(connection).await?;
-        Ok(rows.last().and_then(|row| row.try_get(0).ok()))
-    }
-
-    fn classify(error: &sqlx::Error) -> Failure {
-        let error = error.as_database_error().and_then(|error| error.try_downcast_ref::<MySqlDatabaseError>());
-        match error.map(MySqlDatabaseError::number) {
-            // ER_LOCK_DEADLOCK, ER_CHECKREAD
-            Some(1213 | 1020) => Failure::Conflict,
-            // ER_LOCK_WAIT_TIMEOUT, ER_LOCK_NOWAIT
-            Some(1205 | 3572) => Failure::Busy,
-            // ER_DUP_ENTRY
-            Some(1062) => Failure::UniqueViolation,
-            // ER_NO_SUCH_TABLE, ER_BAD_FIELD_ERROR, ER_KEY_DOES_NOT_EXITS
-            Some(1146 | 1054 | 1176) => Failure::MissingTable,
-            // ER_SP_DOES_NOT_EXIST, which also covers savepoints
-            Some(1305) => Failure::TransactionEnded,
-            // ER_OPTION_PREVENTS_STATEMENT, ER_CANT_EXECUTE_IN_READ_ONLY_TRANSACTION, ER_READ_ONLY_MODE
-            Some(1290 | 1792 | 1836) => Failure::ReadOnly,
-            _ => Failure::Unknown,
-        }
+    async fn fetch_raw(connection: &mut MySqlConnection, sql: &str) -> sqlx::Result<Vec<Vec<RawValue>>> {
+        sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(connection).await?.iter().map(raw_values::<_, Vec<u8>>).collect()
     }
 }
 
-/// Runs an `INSERT` that waits at most `lock_wait` for each lock.
-async fn fetch_bounded(
-    connection: &mut MySqlConnection,
-    insert: &str,
-    lock_wait: Duration,
-) -> sqlx::Result<Vec<MySqlRow>> {
-    let mysql_limit_wait = mysql_limit_wait(lock_wait);
-    let mariadb_limit_wait = mariadb_limit_wait(lock_wait);
-    let sql = format!(
-        "SET @idempotent_wait = NULL {mysql_limit_wait}; \
-         {mariadb_limit_wait} {insert}; \
-         {MYSQL_RESTORE_WAIT}"
-    );
-    let result = connection.fetch_all(AssertSqlSafe(sql)).await;
-    if result.is_err() {
-        // The server skipped the rest of the request.
-        connection.execute(MYSQL_RESTORE_WAIT).await?;
-    }
-    result
+fn server(version: &str) -> Server {
+    if version.contains("MariaDB") { Server::MariaDb } else { Server::Standard }
 }
 
 async fn fetch_claims(connection: &mut MySqlConnection, sql: String) -> sqlx::Result<Vec<StoredClaim>> {
@@ -253,12 +216,14 @@ async fn upsert_positions(
     connection: &mut MySqlConnection,
     upsert: &str,
     positions: &[NewPosition<'_>],
-    lock_wait: Duration,
+    lock_wait: LockWait,
 ) -> sqlx::Result<Vec<StoredPosition>> {
-    let mut rows = fetch_bounded(connection, upsert, lock_wait).await?;
-    if rows.len() < positions.len() {
-        // MySQL has no RETURNING.
-        rows = connection.fetch_all(AssertSqlSafe(sql::fetch_latest_positions(positions))).await?;
-    }
+    let rows = if lock_wait.server == Server::MariaDb {
+        let sql = format!("{upsert} RETURNING consumer, sender, entity, number, token");
+        fetch_bounded(connection, &sql, lock_wait).await?
+    } else {
+        fetch_bounded(connection, upsert, lock_wait).await?;
+        connection.fetch_all(AssertSqlSafe(sql::fetch_latest_positions(positions))).await?
+    };
     rows.iter().map(|row| FromRow::from_row(row).map(StoredPosition::new)).collect()
 }

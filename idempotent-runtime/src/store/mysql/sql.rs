@@ -4,20 +4,38 @@
 
 use std::time::Duration;
 
-use super::dialect::{
-    MARIADB_BEGIN_BLOCK, MARIADB_END_BLOCK, MYSQL_RESTORE_WAIT, mariadb_limit_wait, mariadb_only, mysql_limit_wait,
-    mysql_only,
-};
+use super::lock_wait::{RESTORE_SESSION, limit_session};
 use crate::key::to_hex;
 use crate::options::{Isolation, Ties};
-use crate::store::interface::BeginOptions;
-use crate::store::rows::{NewClaim, NewPosition, PrimaryKey};
+use crate::store::interface::{BeginOptions, Server};
+use crate::store::rows::{NewClaim, NewPosition, PrimaryKey, Table};
 use crate::store::token::FORMAT_1_TOKEN;
 
 /// A deadlock ends the transaction. With autocommit on, each later statement of the handler would commit by itself.
 const DISABLE_AUTOCOMMIT: &str = "SET @idempotent_autocommit = @@autocommit, autocommit = 0";
 
 pub(super) const RESTORE_AUTOCOMMIT: &str = "SET autocommit = coalesce(@idempotent_autocommit, 1)";
+
+pub(super) const COMMIT: &str = "
+    RELEASE SAVEPOINT idempotent_claim;
+    COMMIT;
+    SET autocommit = coalesce(@idempotent_autocommit, 1);
+    SELECT _ascii'idempotent_claim'";
+
+/// MariaDB replies once for a whole block, which is faster than a reply for each statement.
+pub(super) const COMMIT_ON_MARIADB: &str = "
+    BEGIN NOT ATOMIC
+        RELEASE SAVEPOINT idempotent_claim;
+        COMMIT;
+        SET autocommit = coalesce(@idempotent_autocommit, 1);
+    END;
+    SELECT _ascii'idempotent_claim'";
+
+pub(super) const ROLLBACK: &str = "
+    RELEASE SAVEPOINT idempotent_claim;
+    ROLLBACK;
+    SET autocommit = coalesce(@idempotent_autocommit, 1);
+    SELECT _ascii'idempotent_claim'";
 
 pub(super) const FETCH_CLAIM: &str = "
     SELECT consumer, sender, `key`, token, fingerprint, value FROM processed_messages FORCE INDEX (PRIMARY)
@@ -32,46 +50,54 @@ pub(super) const FETCH_POSITION: &str = "
     SELECT consumer, sender, entity, number, token FROM processed_messages_positions
     WHERE consumer = CONVERT(? USING ascii) AND sender = CONVERT(? USING ascii) AND entity = CONVERT(? USING ascii)";
 
-/// Under `READ COMMITTED` this locks the rows that it deletes, and no gap that a new claim could fall into. The
-/// `SET_VAR` hint is MySQL's way to lift `sql_safe_updates`.
-pub(super) const PURGE: &str = concat!(
-    "ROLLBACK;
-    SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
-    START TRANSACTION; ",
-    mariadb_only!("SET STATEMENT sql_safe_updates = 0 FOR"),
-    " DELETE /*+ SET_VAR(sql_safe_updates = 0) */ claim FROM (
-        SELECT consumer, sender, `key` FROM processed_messages FORCE INDEX (expires_at)
-        WHERE expires_at < UTC_TIMESTAMP(6)
-        ORDER BY expires_at LIMIT 500
-        FOR UPDATE SKIP LOCKED
-    ) AS expired STRAIGHT_JOIN processed_messages AS claim FORCE INDEX (PRIMARY)
-        ON claim.consumer = expired.consumer AND claim.sender = expired.sender AND claim.`key` = expired.`key`;
-    COMMIT"
-);
-
-pub(super) fn begin(options: BeginOptions) -> String {
-    format!("{DISABLE_AUTOCOMMIT}; {}", start_transaction(options.isolation))
+/// Under `READ COMMITTED` this locks the rows that it deletes, and no gap that a new claim could fall into.
+pub(super) fn purge(server: Server) -> String {
+    let delete = match server {
+        Server::MariaDb => "SET STATEMENT sql_safe_updates = 0 FOR DELETE",
+        _ => "DELETE /*+ SET_VAR(sql_safe_updates = 0) */",
+    };
+    format!(
+        "ROLLBACK;
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+        START TRANSACTION;
+        {delete} claim FROM (
+            SELECT consumer, sender, `key` FROM processed_messages FORCE INDEX (expires_at)
+            WHERE expires_at < UTC_TIMESTAMP(6)
+            ORDER BY expires_at LIMIT 500
+            FOR UPDATE SKIP LOCKED
+        ) AS expired STRAIGHT_JOIN processed_messages AS claim FORCE INDEX (PRIMARY)
+            ON claim.consumer = expired.consumer AND claim.sender = expired.sender AND claim.`key` = expired.`key`;
+        COMMIT"
+    )
 }
 
-/// Begins a transaction and inserts one claim in the same request. A duplicate makes the request fail.
+pub(super) fn begin(isolation: Option<Isolation>) -> String {
+    format!("{DISABLE_AUTOCOMMIT}; {}", start_transaction(isolation))
+}
+
+/// Begins a transaction and inserts one claim. A duplicate makes the request fail.
 ///
-/// MariaDB does not wait here; the pipeline retries instead. A transaction that waits for a row that is then rolled back
-/// locks the gap around it, and messages with neighbouring keys would wait for its handler.
-pub(super) fn begin_and_insert(options: BeginOptions, claim: NewClaim<'_>) -> String {
-    let mysql_limit_wait = mysql_limit_wait(options.lock_wait);
-    let mariadb_no_wait = mariadb_limit_wait(Duration::ZERO);
-    let into_claims = into_claims(&[claim]);
-    let mut start = start_transaction(options.isolation);
-    if options.lock_wait < Duration::from_secs(1) {
-        start = format!("{}; {start}", mysql_fail_if_locked(claim.primary_key));
+/// It does not wait; the pipeline retries instead. A transaction that waits for a row that is then rolled back locks the
+/// gap around it, and messages with neighbouring keys would wait for its handler.
+pub(super) fn begin_and_insert_on_mariadb(options: BeginOptions<'_>, claim: NewClaim<'_>) -> String {
+    let begin = begin(options.isolation);
+    let insert = insert_claim(claim);
+    format!("SET STATEMENT innodb_lock_wait_timeout = 0 FOR BEGIN NOT ATOMIC {begin}; {insert}; END")
+}
+
+/// Begins a transaction and inserts one claim. A duplicate makes the request fail, before it restores the lock wait.
+pub(super) fn begin_and_insert_on_mysql(options: BeginOptions<'_>, claim: NewClaim<'_>) -> String {
+    let mut statements = vec![DISABLE_AUTOCOMMIT.to_owned(), limit_session(options.lock_wait.limit)];
+    if options.lock_wait.limit < Duration::from_secs(1) {
+        // Fails at once if another transaction holds the claim, which an `INSERT` cannot do. Starting the transaction
+        // afterwards releases the gap lock that this takes.
+        let key = key_literals(claim.primary_key);
+        statements.push(format!(
+            "SELECT 1 FROM processed_messages WHERE (consumer, sender, `key`) = ({key}) FOR SHARE NOWAIT"
+        ));
     }
-    // The binary log records a statement in a block from its first word, so it must not begin inside a comment.
-    format!(
-        "{mariadb_no_wait} {MARIADB_BEGIN_BLOCK} {DISABLE_AUTOCOMMIT} {mysql_limit_wait}; \
-         {start}; \
-         INSERT {into_claims}; \
-         {MYSQL_RESTORE_WAIT} {MARIADB_END_BLOCK}"
-    )
+    statements.extend([start_transaction(options.isolation), insert_claim(claim), RESTORE_SESSION.to_owned()]);
+    statements.join("; ")
 }
 
 fn start_transaction(isolation: Option<Isolation>) -> String {
@@ -81,20 +107,6 @@ fn start_transaction(isolation: Option<Isolation>) -> String {
         Some(level) => format!("COMMIT; SET TRANSACTION ISOLATION LEVEL {}; {START}", level.as_sql()),
         None => START.to_owned(),
     }
-}
-
-/// Fails at once if another transaction holds the claim, which MySQL's `INSERT` cannot do. Starting the transaction
-/// afterwards releases the gap lock that this takes.
-fn mysql_fail_if_locked(key: PrimaryKey<'_>) -> String {
-    // Always hexadecimal, because `*/` in a literal would end the comment on MariaDB.
-    let key = [key.consumer, key.sender, key.name].map(hex_literal).join(", ");
-    let probe = format!(
-        mysql_only!(
-            "+ (SELECT count(*) FROM processed_messages WHERE (consumer, sender, `key`) = ({}) FOR SHARE NOWAIT)"
-        ),
-        key
-    );
-    format!("SET @idempotent_probe = 0 {probe}")
 }
 
 /// Inserts the claims that do not exist, and selects their number. Unlike an upsert, `IGNORE` takes no exclusive lock on
@@ -117,14 +129,10 @@ pub(super) fn fetch_latest_claims(claims: &[PrimaryKey<'_>], value_column: &str)
 }
 
 /// Deletes rows by primary key. Only the multi-table form takes an index hint, and a scan would lock every row.
-pub(super) fn delete(table: &str, name_column: &str, keys: &[PrimaryKey<'_>]) -> String {
-    format!(
-        "DELETE {table} FROM {table} FORCE INDEX (PRIMARY) WHERE (consumer, sender, {name_column}) IN ({})",
-        key_list(keys)
-    )
+pub(super) fn delete(Table { name, name_column }: Table, keys: &[PrimaryKey<'_>]) -> String {
+    let keys = key_list(keys);
+    format!("DELETE {name} FROM {name} FORCE INDEX (PRIMARY) WHERE (consumer, sender, `{name_column}`) IN ({keys})")
 }
-
-const MARIADB_RETURN_POSITIONS: &str = mariadb_only!("RETURNING consumer, sender, entity, number, token");
 
 pub(super) fn advance_position(position: NewPosition<'_>) -> String {
     let NewPosition { number, token, format_1_divisor, .. } = position;
@@ -139,14 +147,13 @@ pub(super) fn advance_position(position: NewPosition<'_>) -> String {
         "INSERT {} ON DUPLICATE KEY UPDATE \
              token = IF({advances}, {token}, token), \
              updated_at = IF({advances}, UTC_TIMESTAMP(6), updated_at), \
-             number = IF({advances}, {number}, number) \
-         {MARIADB_RETURN_POSITIONS}",
+             number = IF({advances}, {number}, number)",
         into_positions(&[position])
     )
 }
 
 pub(super) fn lock_positions(positions: &[NewPosition<'_>]) -> String {
-    format!("INSERT {} ON DUPLICATE KEY UPDATE number = number {MARIADB_RETURN_POSITIONS}", into_positions(positions))
+    format!("INSERT {} ON DUPLICATE KEY UPDATE number = number", into_positions(positions))
 }
 
 pub(super) fn fetch_latest_positions(positions: &[NewPosition<'_>]) -> String {
@@ -203,10 +210,10 @@ pub(super) fn key_literals(key: PrimaryKey<'_>) -> String {
 }
 
 /// Quotes ASCII text. Escaping depends on `sql_mode`, so text that would need it is written in hexadecimal instead.
-fn literal(text: &str) -> String {
-    if text.contains(['\'', '\\']) { hex_literal(text) } else { format!("_ascii'{text}'") }
-}
-
-fn hex_literal(text: &str) -> String {
-    format!("_ascii X'{}'", to_hex(text.as_bytes()))
+pub(super) fn literal(text: &str) -> String {
+    if text.contains(['\'', '\\']) {
+        format!("_ascii X'{}'", to_hex(text.as_bytes()))
+    } else {
+        format!("_ascii'{text}'")
+    }
 }

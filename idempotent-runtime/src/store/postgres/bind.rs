@@ -1,11 +1,16 @@
 //! Binds rows as the parameters of a query.
 
-use super::lock_wait::PgQuery;
+use sqlx::postgres::PgArguments;
+use sqlx::query::Query;
+use sqlx::{Postgres, SqlSafeStr};
+
 use crate::store::rows::{NewClaim, NewPosition, PrimaryKey};
+
+pub(super) type PgQuery = Query<'static, Postgres, PgArguments>;
 
 /// Builds a query that joins a table to primary keys. It is planned each time, because a plan that was cached while the
 /// table was small would keep scanning all of it.
-pub(super) fn query_by_keys(sql: &'static str, keys: &[PrimaryKey<'_>]) -> PgQuery {
+pub(super) fn query_by_keys(sql: impl SqlSafeStr, keys: &[PrimaryKey<'_>]) -> PgQuery {
     bind_keys(sqlx::query(sql).persistent(false), keys)
 }
 
@@ -13,7 +18,7 @@ pub(super) fn bind_key(query: PgQuery, key: PrimaryKey<'_>) -> PgQuery {
     query.bind(key.consumer).bind(key.sender).bind(key.name)
 }
 
-fn bind_keys(query: PgQuery, keys: &[PrimaryKey<'_>]) -> PgQuery {
+pub(super) fn bind_keys(query: PgQuery, keys: &[PrimaryKey<'_>]) -> PgQuery {
     query.bind(column(keys, |key| key.consumer)).bind(column(keys, |key| key.sender)).bind(column(keys, |key| key.name))
 }
 
@@ -40,6 +45,6 @@ pub(super) fn bind_positions(query: PgQuery, positions: &[NewPosition<'_>]) -> P
 }
 
 /// Collects one field of each row, to bind as an array.
-fn column<R, T>(rows: &[R], field: impl Fn(&R) -> T) -> Vec<T> {
+pub(super) fn column<R, T>(rows: &[R], field: impl Fn(&R) -> T) -> Vec<T> {
     rows.iter().map(field).collect()
 }

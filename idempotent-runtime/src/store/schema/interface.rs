@@ -2,7 +2,7 @@
 
 use sqlx::error::DatabaseError;
 
-use crate::store::interface::{Reply, Store};
+use crate::store::interface::{Reply, Store, to_text};
 
 /// The schema operations of one database.
 ///
@@ -31,8 +31,17 @@ pub(crate) trait Schema: Store {
     /// Selects the ids of the sessions that are running a statement. `None` if the database has no server.
     const ACTIVE_SESSIONS: Option<&'static str>;
 
+    /// Lists the application's tables for `testing::check`. Each row has a name and the SQL that reads that table.
+    #[cfg(feature = "testing")]
+    const LIST_TABLES: &'static str;
+
     /// Runs statements, and returns their rows as text.
-    fn run_script(connection: &mut Self::Connection, sql: &str) -> impl Reply<Vec<Vec<String>>>;
+    fn run_script(connection: &mut Self::Connection, sql: &str) -> impl Reply<Vec<Vec<String>>> {
+        async move {
+            let rows = Self::fetch_raw(connection, sql).await?;
+            Ok(rows.into_iter().map(|row| row.into_iter().map(to_text).collect()).collect())
+        }
+    }
 
     fn upgrade_format_1(connection: &mut Self::Connection) -> impl Reply<()>;
 
@@ -52,22 +61,7 @@ pub(crate) trait Schema: Store {
     fn is_contention(error: &dyn DatabaseError) -> bool;
 }
 
-/// Implements [`Schema::run_script`]. A generic function would need several of sqlx's bounds on every caller.
-#[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
-macro_rules! impl_run_script {
-    () => {
-        async fn run_script(connection: &mut Self::Connection, sql: &str) -> sqlx::Result<Vec<Vec<String>>> {
-            use sqlx::{Executor as _, Row as _};
-
-            let rows = connection.fetch_all(sqlx::raw_sql(sqlx::AssertSqlSafe(sql))).await?;
-            rows.iter().map(|row| (0..row.len()).map(|index| row.try_get_unchecked(index)).collect()).collect()
-        }
-    };
-}
-#[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
-pub(super) use impl_run_script;
-
 #[cfg(any(feature = "postgres", feature = "sqlite"))]
-pub(super) fn quote_identifier(name: &str) -> String {
+pub(crate) fn quote_identifier(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }

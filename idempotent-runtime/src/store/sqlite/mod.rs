@@ -3,82 +3,94 @@
 //! The sentinel is a savepoint. A transaction takes the write lock as it begins, because one that reads first can fail
 //! with `SQLITE_BUSY` however long it waits. Later statements therefore have no lock to wait for.
 
+mod batch;
+mod errors;
+mod schema;
 mod sql;
 
 use std::time::Duration;
 
-use sqlx::{
-    AssertSqlSafe, Connection as _, Executor as _, Row as _, SqlStr, Sqlite, SqliteConnection, SqliteTransaction,
-};
+use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Row as _, Sqlite, SqliteConnection, SqliteTransaction};
 
+use self::errors::{SQLITE_ERROR, primary_code};
 use self::sql::cacheable_chunks;
-use super::interface::{BeginOptions, Failure, Inserted, Scope, Store, Values};
-use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition};
+use super::interface::{BeginOptions, Inserted, LockWait, RawValue, Scope, Server, Store, Verdict, raw_values};
+use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::token::FORMAT_1_TOKEN;
 use crate::options::Ties;
 
-const SQLITE_ERROR: u32 = 1;
-const SQLITE_BUSY: u32 = 5;
-const SQLITE_READONLY: u32 = 8;
-
 impl Store for Sqlite {
-    // Each commit writes every index page that it touched, so with random keys many commits cost much more than one.
-    const MAX_GROUP: usize = 100_000;
-    const IS_EMBEDDED: bool = true;
-
-    // A missing savepoint and a missing table have the same code.
-    const SENTINEL_MISSING: Failure = Failure::MissingTable;
-    const COMMIT: &str = "RELEASE idempotent_claim; COMMIT; SELECT 'idempotent_claim'";
-    const ROLLBACK: &str = "RELEASE idempotent_claim; ROLLBACK; SELECT 'idempotent_claim'";
     // ROLLBACK fails outside a transaction, so the savepoint begins one.
     const RESET_TRANSACTION: &str = "SAVEPOINT idempotent_claim; ROLLBACK; SELECT 'idempotent_claim'";
 
-    async fn begin(connection: &mut SqliteConnection, options: BeginOptions) -> sqlx::Result<SqliteTransaction<'_>> {
+    async fn identify(_connection: &mut SqliteConnection) -> sqlx::Result<Server> {
+        Ok(Server::Standard)
+    }
+
+    async fn begin<'c>(
+        connection: &'c mut SqliteConnection,
+        options: BeginOptions<'_>,
+        undo: &mut Option<String>,
+    ) -> sqlx::Result<(SqliteTransaction<'c>, Option<Inserted>)> {
         const BEGIN: &str = "BEGIN IMMEDIATE; SAVEPOINT idempotent_claim";
-        let Some(original) = options.busy_timeout else { return connection.begin_with(BEGIN).await };
-        let sql = format!("{}; {BEGIN}; {}", busy_timeout_pragma(options.lock_wait), busy_timeout_pragma(original));
-        connection.begin_with(AssertSqlSafe(sql)).await
+        if !options.has_own_wait && options.queued_for.is_zero() {
+            return Ok((connection.begin_with(BEGIN).await?, None));
+        }
+
+        let original = Duration::from_millis(connection.fetch_one("PRAGMA busy_timeout").await?.try_get(0)?);
+        let limit =
+            if options.has_own_wait { options.lock_wait.limit } else { original.saturating_sub(options.queued_for) };
+        let restore = undo.insert(busy_timeout_pragma(original));
+        let sql = format!("{}; {BEGIN}; {restore}", busy_timeout_pragma(limit));
+        Ok((connection.begin_with(AssertSqlSafe(sql)).await?, None))
+    }
+
+    /// After a cancelled nested `begin()`, sqlx rolls back one level too many. This adds a spare level and releases its
+    /// savepoint, so that the extra rollback fails and changes nothing. sqlx forgets the level once the transaction ends.
+    async fn protect(connection: &mut SqliteConnection) -> sqlx::Result<()> {
+        std::mem::forget(connection.begin().await?);
+        sqlx::query(Self::CHECK_SENTINEL).execute(connection).await.map(drop)
+    }
+
+    fn end_transaction(_server: Server, verdict: Verdict) -> &'static str {
+        match verdict {
+            Verdict::Commit => "RELEASE idempotent_claim; COMMIT; SELECT 'idempotent_claim'",
+            Verdict::RollBack => "RELEASE idempotent_claim; ROLLBACK; SELECT 'idempotent_claim'",
+        }
     }
 
     /// Dropping the transaction has queued the rollback. The ping shows that sqlx's worker thread is alive: after it has
     /// died, an insert returns no row and no error, which looks like a duplicate.
-    async fn end_skipped(connection: &mut SqliteConnection) -> sqlx::Result<()> {
-        connection.ping().await
+    async fn end_skipped(connection: &mut SqliteConnection, _: Server, _: Option<NewClaim<'_>>) -> sqlx::Result<bool> {
+        connection.ping().await.map(|()| true)
     }
 
     async fn recover(connection: &mut SqliteConnection) -> bool {
+        // Beginning and dropping a transaction resets sqlx's count of levels.
         Self::abandon(connection).await.is_ok()
+            && connection.begin().await.is_ok()
             && matches!(sqlx::query_scalar("PRAGMA query_only").fetch_one(connection).await, Ok(false))
     }
 
-    async fn create_savepoint(connection: &mut SqliteConnection, name: &str) -> sqlx::Result<bool> {
+    async fn create_savepoint(connection: &mut SqliteConnection, name: &str) -> sqlx::Result<Option<Server>> {
         // Outside a transaction, releasing the savepoint would commit. BEGIN fails if a transaction is open.
         match connection.execute("BEGIN").await {
             Ok(_) => {
                 connection.execute("ROLLBACK").await?;
-                Ok(false)
+                Ok(None)
             }
-            Err(error) if result_code(&error) == Some(SQLITE_ERROR) => {
+            Err(error) if primary_code(&error) == Some(SQLITE_ERROR) => {
                 connection.execute(AssertSqlSafe(format!("SAVEPOINT {name}"))).await?;
-                Ok(true)
+                Ok(Some(Server::Standard))
             }
             Err(error) => Err(error),
         }
     }
 
-    async fn busy_timeout(connection: &mut SqliteConnection) -> sqlx::Result<Option<Duration>> {
-        let milliseconds = connection.fetch_one("PRAGMA busy_timeout").await?.try_get(0)?;
-        Ok(Some(Duration::from_millis(milliseconds)))
-    }
-
-    async fn set_busy_timeout(connection: &mut SqliteConnection, timeout: Duration) -> sqlx::Result<()> {
-        connection.execute(AssertSqlSafe(busy_timeout_pragma(timeout))).await.map(drop)
-    }
-
     async fn insert_claims(
         connection: &mut SqliteConnection,
         claims: &[NewClaim<'_>],
-        _lock_wait: Duration,
+        _lock_wait: LockWait,
     ) -> sqlx::Result<Inserted> {
         let mut inserted = Inserted::default();
         for chunk in cacheable_chunks(claims) {
@@ -86,13 +98,6 @@ impl Store for Sqlite {
             inserted.tokens.extend(tokens);
         }
         Ok(inserted)
-    }
-
-    async fn fetch_claim(
-        connection: &mut SqliteConnection,
-        claim: PrimaryKey<'_>,
-    ) -> sqlx::Result<Option<StoredClaim>> {
-        Ok(Self::fetch_duplicates(connection, &[claim]).await?.pop())
     }
 
     async fn fetch_duplicates(
@@ -107,26 +112,26 @@ impl Store for Sqlite {
         Ok(stored)
     }
 
-    async fn delete_claims(connection: &mut SqliteConnection, claims: &[PrimaryKey<'_>]) -> sqlx::Result<()> {
-        sql::delete_claims(claims).build().persistent(false).execute(connection).await.map(drop)
+    async fn delete(connection: &mut SqliteConnection, table: Table, keys: &[PrimaryKey<'_>]) -> sqlx::Result<()> {
+        sql::delete(table, keys).build().persistent(false).execute(connection).await.map(drop)
     }
 
     async fn store_values(
         connection: &mut SqliteConnection,
         values: &[NewValue<'_>],
         _scope: Option<&Scope>,
-    ) -> sqlx::Result<Values> {
+    ) -> sqlx::Result<Option<&'static str>> {
         for NewValue { primary_key: key, token, json } in values {
             let query = sqlx::query(sql::STORE_VALUE).bind(json).bind(key.consumer).bind(key.sender).bind(key.name);
             query.bind(token).execute(&mut *connection).await?;
         }
-        Ok(Values::Stored)
+        Ok(None)
     }
 
     async fn advance_position(
         connection: &mut SqliteConnection,
         position: NewPosition<'_>,
-        _lock_wait: Duration,
+        _lock_wait: LockWait,
     ) -> sqlx::Result<bool> {
         let query = sqlx::query(sql::ADVANCE_POSITION)
             .bind(position.primary_key.consumer)
@@ -143,7 +148,7 @@ impl Store for Sqlite {
     async fn lock_positions(
         connection: &mut SqliteConnection,
         positions: &[NewPosition<'_>],
-        _lock_wait: Duration,
+        _lock_wait: LockWait,
     ) -> sqlx::Result<Vec<StoredPosition>> {
         let mut stored = Vec::new();
         for chunk in cacheable_chunks(positions) {
@@ -169,10 +174,6 @@ impl Store for Sqlite {
         Ok(query.fetch_optional(connection).await?.map(StoredPosition::new))
     }
 
-    async fn delete_positions(connection: &mut SqliteConnection, positions: &[PrimaryKey<'_>]) -> sqlx::Result<()> {
-        sql::delete_positions(positions).build().persistent(false).execute(connection).await.map(drop)
-    }
-
     async fn purge_batch(connection: &mut SqliteConnection) -> sqlx::Result<u64> {
         Ok(sqlx::raw_sql(sql::PURGE).execute(connection).await?.rows_affected())
     }
@@ -182,25 +183,9 @@ impl Store for Sqlite {
         sqlx::query_scalar(sql).fetch_one(connection).await
     }
 
-    async fn execute(connection: &mut SqliteConnection, sql: SqlStr) -> sqlx::Result<Option<String>> {
-        let rows = sqlx::raw_sql(sql).fetch_all(connection).await?;
-        Ok(rows.last().and_then(|row| row.try_get(0).ok()))
+    async fn fetch_raw(connection: &mut SqliteConnection, sql: &str) -> sqlx::Result<Vec<Vec<RawValue>>> {
+        sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(connection).await?.iter().map(raw_values::<_, Vec<u8>>).collect()
     }
-
-    fn classify(error: &sqlx::Error) -> Failure {
-        match result_code(error) {
-            // The library's statements fail with the generic code only if a table, column or savepoint is missing.
-            Some(SQLITE_ERROR) => Failure::MissingTable,
-            Some(SQLITE_BUSY) => Failure::DatabaseLocked,
-            Some(SQLITE_READONLY) => Failure::ReadOnly,
-            Some(_) => Failure::Refused,
-            None => Failure::Unknown,
-        }
-    }
-}
-
-fn result_code(error: &sqlx::Error) -> Option<u32> {
-    error.as_database_error()?.code()?.parse().ok()
 }
 
 fn busy_timeout_pragma(timeout: Duration) -> String {

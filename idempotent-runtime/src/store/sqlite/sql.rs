@@ -2,7 +2,7 @@
 
 use sqlx::{QueryBuilder, Sqlite};
 
-use crate::store::rows::{NewClaim, NewPosition, PrimaryKey};
+use crate::store::rows::{NewClaim, NewPosition, PrimaryKey, Table};
 
 pub(super) const STORE_VALUE: &str = "
     UPDATE processed_messages SET value = $1
@@ -67,12 +67,8 @@ pub(super) fn fetch_claims(claims: &[PrimaryKey<'_>]) -> QueryBuilder<Sqlite> {
     )
 }
 
-pub(super) fn delete_claims(claims: &[PrimaryKey<'_>]) -> QueryBuilder<Sqlite> {
-    in_keys("DELETE FROM processed_messages WHERE (consumer, sender, key)", claims)
-}
-
-pub(super) fn delete_positions(positions: &[PrimaryKey<'_>]) -> QueryBuilder<Sqlite> {
-    in_keys("DELETE FROM processed_messages_positions WHERE (consumer, sender, entity)", positions)
+pub(super) fn delete(Table { name, name_column }: Table, keys: &[PrimaryKey<'_>]) -> QueryBuilder<Sqlite> {
+    in_keys(&format!("DELETE FROM {name} WHERE (consumer, sender, {name_column})"), keys)
 }
 
 /// The update changes nothing. It makes `RETURNING` include the existing rows.

@@ -7,7 +7,7 @@ use sqlx::error::DatabaseError;
 use sqlx::mysql::MySqlDatabaseError;
 use sqlx::{MySql, MySqlConnection};
 
-use super::interface::{Schema, impl_run_script};
+use crate::store::schema::interface::Schema;
 
 const UPGRADE_FORMAT_1: &str = include_str!("../../../migrations/mysql/0002_upgrade_format_1.sql");
 const CREATE_EXPIRY_INDEX: &str = include_str!("../../../migrations/mysql/0003_create_expiry_index.sql");
@@ -48,7 +48,15 @@ impl Schema for MySql {
     const ACTIVE_SESSIONS: Option<&str> =
         Some("SELECT id FROM information_schema.processlist WHERE command <> 'Sleep'");
 
-    impl_run_script!();
+    // The checksum covers invisible columns. It is not enough alone: it ignores where one value ends and the next begins.
+    #[cfg(feature = "testing")]
+    const LIST_TABLES: &str = "
+        SELECT name, concat('SELECT * FROM ', quoted, '; CHECKSUM TABLE ', quoted)
+        FROM (
+            SELECT table_name AS name, concat('`', replace(table_name, '`', '``'), '`') AS quoted
+            FROM information_schema.tables
+            WHERE table_schema = database() AND table_type IN ('BASE TABLE', 'SYSTEM VERSIONED')
+        ) AS listed";
 
     async fn upgrade_format_1(connection: &mut MySqlConnection) -> sqlx::Result<()> {
         Self::run_script(connection, UPGRADE_FORMAT_1).await.map(drop)

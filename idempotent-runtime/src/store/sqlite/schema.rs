@@ -3,7 +3,7 @@
 use sqlx::error::DatabaseError;
 use sqlx::{Sqlite, SqliteConnection};
 
-use super::interface::{Schema, impl_run_script, quote_identifier};
+use crate::store::schema::interface::{Schema, quote_identifier};
 
 const UPGRADE_FORMAT_1: &str = include_str!("../../../migrations/sqlite/0002_upgrade_format_1.sql");
 const CREATE_EXPIRY_INDEX: &str = include_str!("../../../migrations/sqlite/0003_create_expiry_index.sql");
@@ -40,7 +40,12 @@ impl Schema for Sqlite {
 
     const ACTIVE_SESSIONS: Option<&str> = None;
 
-    impl_run_script!();
+    // `%w` escapes an identifier. GLOB is used because `_` is a wildcard in LIKE.
+    #[cfg(feature = "testing")]
+    const LIST_TABLES: &str = r#"
+        SELECT name, printf('SELECT * FROM main."%w"', name)
+        FROM sqlite_schema
+        WHERE type = 'table' AND name NOT GLOB 'sqlite_*'"#;
 
     /// Rebuilds the tables, and carries their indexes and triggers over, which the SQL file alone cannot do.
     async fn upgrade_format_1(connection: &mut SqliteConnection) -> sqlx::Result<()> {

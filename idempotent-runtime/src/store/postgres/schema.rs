@@ -3,7 +3,7 @@
 use sqlx::error::DatabaseError;
 use sqlx::{PgConnection, Postgres};
 
-use super::interface::{Schema, impl_run_script, quote_identifier};
+use crate::store::schema::interface::{Schema, quote_identifier};
 
 const UPGRADE_FORMAT_1: &str = include_str!("../../../migrations/postgres/0002_upgrade_format_1.sql");
 const CREATE_EXPIRY_INDEX: &str = include_str!("../../../migrations/postgres/0003_create_expiry_index.sql");
@@ -56,7 +56,12 @@ impl Schema for Postgres {
     const ACTIVE_SESSIONS: Option<&str> =
         Some("SELECT pid FROM pg_stat_activity WHERE wait_event_type IS DISTINCT FROM 'Client'");
 
-    impl_run_script!();
+    // Schemas that start with `pg_` hold the catalog and temporary tables, which other sessions cannot read.
+    #[cfg(feature = "testing")]
+    const LIST_TABLES: &str = "
+        SELECT format('%I.%I', schemaname, tablename), format('SELECT * FROM %I.%I', schemaname, tablename)
+        FROM pg_tables
+        WHERE schemaname !~ '^pg_' AND schemaname <> 'information_schema'";
 
     async fn upgrade_format_1(connection: &mut PgConnection) -> sqlx::Result<()> {
         Self::run_script(connection, UPGRADE_FORMAT_1).await.map(drop)

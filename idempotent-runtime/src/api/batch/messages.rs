@@ -1,0 +1,153 @@
+//! The messages of a batch and their results.
+
+use std::any::Any;
+use std::collections::HashMap;
+use std::io;
+
+use tracing::Span;
+
+use crate::api::call::DeliveryError;
+use crate::api::report::{report_failure, report_message};
+use crate::claim::Claim;
+use crate::error::Error;
+use crate::outcome::Outcome;
+use crate::pipeline::batch::contention::Sharing;
+use crate::pipeline::delivery::validate;
+use crate::pipeline::nesting::reported_index;
+use crate::store::rows::PrimaryKey;
+use crate::telemetry;
+
+/// An error or a panic.
+pub(super) enum Stop<E> {
+    Error(DeliveryError<E>),
+    Panic(Box<dyn Any + Send>),
+}
+
+impl<E> From<sqlx::Error> for Stop<E> {
+    fn from(error: sqlx::Error) -> Self {
+        Self::Error(DeliveryError::Library(error))
+    }
+}
+
+/// Messages that run in one transaction.
+pub(super) struct Group {
+    pub(super) sharing: Sharing,
+    /// Their indexes in the batch.
+    pub(super) indexes: Vec<usize>,
+    pub(super) claims: Vec<Claim>,
+    pub(super) spans: Vec<Span>,
+}
+
+/// A message that has no result yet.
+pub(super) struct Pending<E> {
+    pub(super) claim: Claim,
+    pub(super) span: Span,
+    /// It will not run, and gets this result once the messages before it have theirs. Until then, one of those may fail
+    /// and hold it back.
+    pub(super) stop: Option<Stop<E>>,
+    /// The index of the next message of the same entity, if that has to wait for this one.
+    successor: Option<usize>,
+}
+
+pub(super) struct Messages<T, E> {
+    pub(super) span: Span,
+    pub(super) pending: Vec<Option<Pending<E>>>,
+    results: Vec<Option<Result<Outcome<T>, E>>>,
+    /// Whether a result reports something that a redelivery would not report again.
+    pub(super) must_be_returned: bool,
+    panic: Option<Box<dyn Any + Send>>,
+    outage: Option<E>,
+}
+
+impl<T, E: From<sqlx::Error>> Messages<T, E> {
+    pub(super) fn new(claims: Vec<sqlx::Result<Claim>>) -> Self {
+        let first = claims.iter().flatten().next();
+        let span = first.map_or_else(Span::none, |first| telemetry::batch_span(first, claims.len()));
+        let successors = successors(&claims);
+        let admit = |(index, claim): (usize, sqlx::Result<Claim>)| match claim {
+            Ok(mut claim) => {
+                claim.index = reported_index(index);
+                let stop = validate(&claim).err().map(Stop::from);
+                (
+                    Some(Pending { span: telemetry::message_span(&claim), claim, stop, successor: successors[index] }),
+                    None,
+                )
+            }
+            Err(error) => (None, Some(Err(report_failure(&Span::none(), &[], DeliveryError::Library(error))))),
+        };
+        let (pending, results) = span.in_scope(|| claims.into_iter().enumerate().map(admit).unzip());
+        Self { span, pending, results, must_be_returned: false, panic: None, outage: None }
+    }
+
+    /// Gives a message its result, unless it has one.
+    pub(super) fn record(&mut self, index: usize, result: Result<Outcome<T>, DeliveryError<E>>) {
+        if let Some(Pending { span, claim, .. }) = self.pending[index].take() {
+            self.results[index] = Some(report_message(&span, &claim, result));
+        }
+    }
+
+    /// Fails a message and the later ones of its entity. If those ran, its redelivery would be stale.
+    pub(super) fn fail(&mut self, index: usize, stop: Stop<E>) {
+        let mut next = self.pending[index].as_ref().and_then(|message| message.successor);
+        match stop {
+            Stop::Error(error) => self.record(index, Err(error)),
+            Stop::Panic(payload) => {
+                self.pending[index] = None;
+                self.panic.get_or_insert(payload);
+            }
+        }
+        while let Some(successor) = next
+            && let Some(message) = &self.pending[successor]
+        {
+            next = message.successor;
+            let error = Error::PredecessorFailed { consumer: message.claim.consumer, index };
+            self.record(successor, Err(DeliveryError::Library(error.into())));
+        }
+    }
+
+    /// Ends the batch after a database failure: with the outer `Err`, or else by failing each remaining message.
+    pub(super) fn abort(&mut self, error: sqlx::Error) {
+        if self.must_be_returned {
+            for index in 0..self.pending.len() {
+                // `sqlx::Error` cannot be cloned.
+                let copy = || Stop::from(sqlx::Error::from(io::Error::other(error.to_string())));
+                let Some(message) = &mut self.pending[index] else { continue };
+                message.stop.get_or_insert_with(copy);
+            }
+            return;
+        }
+        let mut unfinished = Vec::new();
+        for Pending { span, claim, .. } in self.pending.drain(..).flatten() {
+            span.record("outcome", "failed");
+            unfinished.push(claim);
+        }
+        self.outage = Some(report_failure(&self.span, &unfinished, DeliveryError::Library(error)));
+    }
+
+    /// Returns the results once no message is pending, or resumes the first panic.
+    pub(super) fn into_results(self) -> Result<Vec<Result<Outcome<T>, E>>, E> {
+        if let Some(payload) = self.panic {
+            std::panic::resume_unwind(payload);
+        }
+        let result = |slot: Option<_>| slot.unwrap_or_else(|| unreachable!("a message ended without a result"));
+        match self.outage {
+            Some(error) => Err(error),
+            None => Ok(self.results.into_iter().map(result).collect()),
+        }
+    }
+}
+
+/// Links each message to the next of its entity. Consecutive numbers need no link, because they cannot overtake.
+fn successors(claims: &[sqlx::Result<Claim>]) -> Vec<Option<usize>> {
+    let mut successors = vec![None; claims.len()];
+    let mut last_of_entity = HashMap::new();
+    for (index, claim) in claims.iter().enumerate() {
+        if let Ok(claim @ Claim { consecutive_from: None, .. }) = claim
+            && let Some(entity) = PrimaryKey::of_position(claim).filter(|entity| !entity.name.is_empty())
+            && let Some(previous) = last_of_entity.insert(entity, index)
+        {
+            successors[previous] = Some(index);
+        }
+    }
+    successors
+}

@@ -1,0 +1,157 @@
+//! Runs a single-message handler for many messages that share a commit.
+
+mod messages;
+mod progress;
+
+use std::panic::AssertUnwindSafe;
+
+use futures_util::FutureExt as _;
+use sqlx::{Pool, Transaction};
+use tokio::time::Instant;
+use tracing::Instrument as _;
+
+use self::messages::{Group, Stop};
+use self::progress::Progress;
+use super::call::{Call, Codec};
+use super::process::process;
+use crate::claim::Claim;
+use crate::database::Database;
+use crate::outcome::Outcome;
+use crate::pipeline::batch::shared::GroupRun;
+use crate::pipeline::delivery::{Decision, Delivery, Mode, Work};
+use crate::store::interface::Verdict;
+use crate::telemetry;
+
+/// Runs `handler` for each new message in one transaction, and returns one result for each message, in input order.
+///
+/// `#[idempotent(batch(…))]` generates a call of this function. The handler receives the index of its message. An inner
+/// `Ok` is committed, and its message can be acknowledged. Up to 1,000 messages (100,000 on SQLite) share a
+/// transaction, and with it their locks, `now()` and any `SET LOCAL`.
+///
+/// The results are those of single deliveries in input order. If a message fails, the transaction is rolled back, the
+/// messages before it run again and commit, and it then runs alone. The handler may therefore run more than once for a
+/// message, but only one run commits. The [guide](crate::guide::batches) has the details.
+///
+/// ```
+/// # async fn example(pool: sqlx::SqlitePool, events: Vec<(String, i64)>) -> sqlx::Result<()> {
+/// use idempotent_runtime::{Claim, deliver_batch};
+///
+/// let claims = events.iter().map(|(id, _)| Claim::new("billing.grant-credit", id));
+/// let results = deliver_batch(&pool, claims, async |tx, index| {
+///     let (_, cents) = &events[index];
+///     sqlx::query("INSERT INTO credits (cents) VALUES (?)").bind(cents).execute(&mut **tx).await
+/// })
+/// .await?;
+/// assert_eq!(results.len(), events.len());
+/// # Ok(())
+/// # }
+/// ```
+///
+/// # Errors
+///
+/// An inner `Err` belongs to one message: it is an `Err` from `claims`, or an error that [`deliver`](crate::deliver)
+/// would return. With a [`sequence`](Claim::sequence), the later messages of its entity do not run, and get
+/// [`PredecessorFailed`](crate::Error::PredecessorFailed).
+///
+/// The outer `Err` means that the database failed. Deliver all messages again; those that had committed are skipped.
+///
+/// # Panics
+///
+/// If the handler panics for a message that runs alone, the other messages are finished, and the panic then resumes.
+///
+/// # Cancel safety
+///
+/// Dropping the future has the same effect as the outer `Err`.
+pub fn deliver_batch<DB, I, T, E, F>(
+    pool: &Pool<DB>,
+    claims: I,
+    handler: F,
+) -> impl Future<Output = Result<Vec<Result<Outcome<T>, E>>, E>>
+where
+    DB: Database,
+    I: IntoIterator<Item = sqlx::Result<Claim>>,
+    E: From<sqlx::Error>,
+    F: AsyncFnOnce(&mut Transaction<'_, DB>, usize) -> Result<T, E> + Clone,
+{
+    // Collected first: a future that holds an iterator's closure often cannot be spawned.
+    process_batch(pool, claims.into_iter().collect(), None, handler)
+}
+
+pub(super) async fn process_batch<DB, T, E, F>(
+    pool: &Pool<DB>,
+    claims: Vec<sqlx::Result<Claim>>,
+    codec: Option<Codec<T>>,
+    handler: F,
+) -> Result<Vec<Result<Outcome<T>, E>>, E>
+where
+    DB: Database,
+    E: From<sqlx::Error>,
+    F: AsyncFnOnce(&mut Transaction<'_, DB>, usize) -> Result<T, E> + Clone,
+{
+    let codec = codec.as_ref();
+    let mut progress = Progress::<DB, T, E>::new(pool, claims);
+    while let Some(group) = progress.next_group() {
+        let mut delivery = Delivery::new(&group.claims, Mode::Batch, progress.messages.span.clone());
+        delivery.replays = codec.is_some();
+        let mut run = GroupRun::new(group.claims[0].consumer, group.sharing);
+        let pass = Pass { group: &group, run: &mut run, codec, handler: handler.clone() };
+        let call = Call { delivery, codec: None };
+        let finished = process(pool, call, async move |tx, work| pass.call_handlers(tx, work).await).await;
+        let delivery = &finished.call.delivery;
+        match finished.output {
+            Ok(values) => progress.group_succeeded(&group, &run, delivery, values.unwrap_or_default(), codec),
+            Err(error) => progress.group_failed(&group, &run, delivery, error),
+        }
+    }
+    progress.messages.into_results()
+}
+
+/// What the handler's pass over a group needs.
+struct Pass<'a, T, F> {
+    group: &'a Group,
+    run: &'a mut GroupRun,
+    codec: Option<&'a Codec<T>>,
+    handler: F,
+}
+
+impl<T, F> Pass<'_, T, F> {
+    /// Calls the handler for each new message, and stops at the first failure.
+    async fn call_handlers<DB, E>(
+        self,
+        transaction: &mut Transaction<'_, DB>,
+        work: &mut Work,
+    ) -> Result<Vec<T>, Stop<E>>
+    where
+        DB: Database,
+        F: AsyncFnOnce(&mut Transaction<'_, DB>, usize) -> Result<T, E> + Clone,
+    {
+        let Self { group, run, codec, handler } = self;
+        run.open::<DB>(transaction, group.indexes.len()).await?;
+        let mut values = Vec::new();
+        for (offset, &index) in group.indexes.iter().enumerate() {
+            if work.decisions[offset] != Decision::Run {
+                continue;
+            }
+            let start = Instant::now();
+            let handler = handler.clone();
+            let call = async { handler(transaction, index).await }.instrument(group.spans[offset].clone());
+            let result = match AssertUnwindSafe(call).catch_unwind().await {
+                Ok(result) => Codec::keep_value(codec, result, work, offset).map_err(Stop::Error),
+                Err(payload) => Err(Stop::Panic(payload)),
+            };
+            telemetry::record_handler_time(group.claims[offset].consumer, start.elapsed());
+
+            let ended = run.end_message::<DB>(transaction, offset, start, Verdict::of(&result)).await;
+            match result.and_then(|value| ended.map(|()| value).map_err(Stop::from)) {
+                Ok(value) => values.push(value),
+                Err(stop) => {
+                    // If this fails, so does the rollback, and the connection is closed.
+                    let _ = run.close::<DB>(transaction).await;
+                    return Err(stop);
+                }
+            }
+        }
+        run.close::<DB>(transaction).await?;
+        Ok(values)
+    }
+}

@@ -1,0 +1,135 @@
+//! The state machine of a batch: forms each group, and applies the step that follows it.
+
+use std::time::Duration;
+
+use sqlx::Pool;
+
+use super::messages::{Group, Messages, Stop};
+use crate::api::call::{Codec, DeliveryError};
+use crate::api::report::skipped_outcome;
+use crate::claim::Claim;
+use crate::database::Database;
+use crate::error::Error;
+use crate::outcome::Outcome;
+use crate::pipeline::batch::contention::{Contention, Sharing};
+use crate::pipeline::batch::plan::Plan;
+use crate::pipeline::batch::recovery::{Ending, Step, next_step};
+use crate::pipeline::batch::shared::GroupRun;
+use crate::pipeline::delivery::{Decision, Delivery};
+
+pub(super) struct Progress<'p, DB: Database, T, E> {
+    pool: &'p Pool<DB>,
+    pub(super) messages: Messages<T, E>,
+    /// Every message before this index has its result.
+    next: usize,
+    plan: Plan,
+    /// The number of groups in a row that have ended in a conflict.
+    conflicts: u32,
+    /// Whether a group has used up the `wait`. Later groups do not wait again.
+    has_waited: bool,
+}
+
+impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
+    pub(super) fn new(pool: &'p Pool<DB>, claims: Vec<sqlx::Result<Claim>>) -> Self {
+        Self { pool, messages: Messages::new(claims), next: 0, plan: Plan::default(), conflicts: 0, has_waited: false }
+    }
+
+    /// Returns the next messages to run, or `None` if every message has a result.
+    pub(super) fn next_group(&mut self) -> Option<Group> {
+        let (consumer, isolation) = loop {
+            if let Some(message) = self.messages.pending.get_mut(self.next)? {
+                let Some(stop) = message.stop.take() else { break (message.claim.consumer, message.claim.isolation) };
+                self.messages.fail(self.next, stop);
+            }
+            self.next += 1;
+        };
+
+        let sharing = Contention::with(self.pool, consumer, |state| state.sharing());
+        let size = if sharing == Sharing::Alone { 1 } else { DB::MAX_GROUP };
+        let end = self.plan.group_end(self.next).min(self.next + size).min(self.messages.pending.len());
+        let mut group = Group { sharing, indexes: Vec::new(), claims: Vec::new(), spans: Vec::new() };
+        for index in self.next..end {
+            let Some(message) = &self.messages.pending[index] else { continue };
+            if message.stop.is_some() || message.claim.isolation != isolation {
+                break;
+            }
+            let claim = message.claim.clone();
+            group.indexes.push(index);
+            group.claims.push(if self.has_waited { claim.wait(Duration::ZERO) } else { claim });
+            group.spans.push(message.span.clone());
+        }
+        if group.indexes.len() == 1 {
+            group.sharing = Sharing::Alone;
+        }
+        Some(group)
+    }
+
+    /// Records a group that committed or had nothing new. `values` holds what the handler returned, in order.
+    pub(super) fn group_succeeded(
+        &mut self,
+        group: &Group,
+        run: &GroupRun,
+        delivery: &Delivery<'_>,
+        values: Vec<T>,
+        codec: Option<&Codec<T>>,
+    ) {
+        self.conflicts = 0;
+        run.record_contention(self.pool, self.conflicts);
+        self.plan.record_success(group.indexes.len());
+        for (offset, value) in delivery.new_messages().zip(values) {
+            self.messages.record(group.indexes[offset], Ok(Outcome::Processed(value)));
+        }
+        for (offset, &index) in group.indexes.iter().enumerate() {
+            if delivery.work.decisions[offset] != Decision::Run {
+                self.messages.record(index, skipped_outcome(delivery, offset, codec).map_err(DeliveryError::Library));
+            }
+        }
+    }
+
+    /// Applies the step that follows a failed group.
+    pub(super) fn group_failed(
+        &mut self,
+        group: &Group,
+        run: &GroupRun,
+        delivery: &Delivery<'_>,
+        error: DeliveryError<Stop<E>>,
+    ) {
+        let own_error = error.as_library_error();
+        let ending = run.ending::<DB>(delivery, own_error);
+        self.has_waited |= matches!(own_error.and_then(|error| Error::find(error)), Some(Error::InProgress { .. }));
+        self.messages.must_be_returned |= matches!(ending, Ending::EndedEarly { .. } | Ending::CommittedEarly);
+        self.conflicts = if ending == Ending::Conflict { self.conflicts + 1 } else { 0 };
+        run.record_contention(self.pool, self.conflicts);
+
+        match (next_step(run.sharing, ending, self.conflicts), error) {
+            (Step::Repeat, _) => {}
+            (Step::Split, _) => self.plan.split(&group.indexes, run.suspect(delivery)),
+            (Step::Abort, DeliveryError::Library(error)) => self.messages.abort(error),
+            (Step::Abort, DeliveryError::Handler(_)) => unreachable!("only the library's own error shows an outage"),
+            (Step::Report, error) => {
+                let offset = run.started.last().copied().unwrap_or(0);
+                self.plan.split(&group.indexes, Some(offset));
+                if let Some(message) = &mut self.messages.pending[group.indexes[offset]] {
+                    message.stop = Some(error.into_inner());
+                }
+            }
+            (Step::FailExposed(count), _) => {
+                let exposed = &run.started[run.started.len() - count..];
+                self.fail_now(group, exposed, |consumer| Error::BatchInterrupted { consumer });
+            }
+            (Step::FailClaimed, _) => {
+                let claimed: Vec<_> = delivery.new_messages().collect();
+                self.fail_now(group, &claimed, |consumer| Error::TransactionLost { consumer, claim_kept: true });
+            }
+        }
+    }
+
+    fn fail_now(&mut self, group: &Group, offsets: &[usize], error: fn(&'static str) -> Error) {
+        self.plan.record_failure();
+        // Last first, so that each gets its own error instead of `PredecessorFailed`.
+        for &offset in offsets.iter().rev() {
+            let error = sqlx::Error::from(error(group.claims[offset].consumer));
+            self.messages.fail(group.indexes[offset], error.into());
+        }
+    }
+}

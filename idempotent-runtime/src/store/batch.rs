@@ -1,0 +1,38 @@
+//! What a transaction that several messages share needs from each database.
+
+use std::time::Duration;
+
+use super::interface::{Reply, Store};
+
+/// A handler that takes this long in a shared transaction counts as blocked. It is a tenth of PostgreSQL's default
+/// `deadlock_timeout`, so that in a deadlock the batch gives way and the other transaction gets no error.
+pub(crate) const CONTENTION_THRESHOLD: Duration = Duration::from_millis(100);
+
+/// An advisory lock that lets one batch of a consumer run at a time, across processes. Results never depend on it.
+#[derive(Clone, Copy)]
+pub(crate) struct BatchLock {
+    pub(crate) consumer: &'static str,
+    pub(crate) wait: Duration,
+}
+
+/// The statements that separate the messages of a shared transaction.
+#[derive(Default)]
+pub(crate) struct Boundaries {
+    /// Follows each message, and fails if the sentinel is missing. With `None`, nothing is sent between messages.
+    pub(crate) after_each: Option<String>,
+    /// Releases the batch lock, unless the end of the transaction does.
+    pub(crate) unlock: Option<&'static str>,
+}
+
+/// How one database shares a transaction between messages.
+pub(crate) trait BatchStore: Store {
+    /// The most messages that share a transaction. More would gain little, and hold their locks longer.
+    const MAX_GROUP: usize = 1000;
+    /// Whether statements autocommit once the delivery's transaction has ended.
+    const AUTOCOMMITS_AFTER_END: bool = true;
+    /// Whether [`share`](Self::share) makes the handler's lock waits fail after [`CONTENTION_THRESHOLD`].
+    const LIMITS_LOCK_WAITS: bool = false;
+
+    /// Prepares the open transaction for several messages. Returns `None` or an error if they cannot share it.
+    fn share(connection: &mut Self::Connection, lock: Option<BatchLock>) -> impl Reply<Option<Boundaries>>;
+}

@@ -1,0 +1,58 @@
+//! PostgreSQL's SQLSTATEs.
+
+use sqlx::error::DatabaseError;
+use sqlx::postgres::{PgDatabaseError, PgSeverity};
+
+use crate::store::errors::{ErrorClass, ErrorCodes};
+
+impl ErrorCodes for sqlx::Postgres {
+    fn classify(error: &sqlx::Error) -> ErrorClass {
+        let error = error.as_database_error().and_then(|error| error.try_downcast_ref::<PgDatabaseError>());
+        let Some(error) = error.filter(|error| error.severity() == PgSeverity::Error) else {
+            return ErrorClass::Unknown;
+        };
+        match error.code() {
+            // serialization_failure, deadlock_detected
+            "40001" | "40P01" => ErrorClass::Conflict,
+            // lock_not_available, query_canceled
+            "55P03" | "57014" => ErrorClass::Busy,
+            // undefined_table, undefined_column, no unique index for ON CONFLICT
+            "42P01" | "42703" | "42P10" => ErrorClass::MissingTable,
+            "25P01" => ErrorClass::NoTransaction,
+            "25P02" => ErrorClass::TransactionAborted,
+            "25006" => ErrorClass::ReadOnly,
+            // An operator ended the session, or Citus lost a worker. Either can happen after the commit.
+            code if code.starts_with("57") || code.starts_with("08") => ErrorClass::Unknown,
+            _ => ErrorClass::Refused,
+        }
+    }
+
+    fn is_sentinel_missing(error: &sqlx::Error) -> bool {
+        let code = error.as_database_error().and_then(DatabaseError::code);
+        // invalid_cursor_name, invalid_savepoint_specification, no_active_sql_transaction
+        matches!(code.as_deref(), Some("34000" | "3B001" | "25P01"))
+    }
+
+    fn is_rejected_value(error: &dyn DatabaseError) -> bool {
+        const INVALID_VALUE: [&str; 7] = [
+            "22001", // string_data_right_truncation
+            "22007", // invalid_datetime_format
+            "22008", // datetime_field_overflow
+            "22009", // invalid_time_zone_displacement_value
+            "22021", // character_not_in_repertoire, such as NUL in text
+            "22P02", // invalid_text_representation
+            "22P05", // untranslatable_character, such as \u0000 in jsonb
+        ];
+        const CHECK_VIOLATION: &str = "23514";
+        const PROGRAM_LIMIT_EXCEEDED: &str = "54000";
+
+        let Some(error) = error.try_downcast_ref::<PgDatabaseError>() else { return false };
+        match error.code() {
+            // An unknown enum label shares its code with malformed text, but may only be waiting for its migration.
+            _ if matches!(error.routine(), Some("enum_in" | "enum_recv")) => false,
+            // A missing partition and the wraparound stop use these codes too, but name no constraint or index.
+            CHECK_VIOLATION | PROGRAM_LIMIT_EXCEEDED => error.constraint().is_some(),
+            code => INVALID_VALUE.contains(&code),
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! SQLite's result codes.
+
+use sqlx::error::DatabaseError;
+use sqlx::sqlite::SqliteError;
+
+use crate::store::errors::{ErrorClass, ErrorCodes};
+
+pub(super) const SQLITE_ERROR: u32 = 1;
+const SQLITE_BUSY: u32 = 5;
+const SQLITE_READONLY: u32 = 8;
+
+impl ErrorCodes for sqlx::Sqlite {
+    fn classify(error: &sqlx::Error) -> ErrorClass {
+        match primary_code(error) {
+            // The library's statements fail with the generic code only if a table, column or savepoint is missing.
+            Some(SQLITE_ERROR) => ErrorClass::MissingTable,
+            Some(SQLITE_BUSY) => ErrorClass::DatabaseLocked,
+            Some(SQLITE_READONLY) => ErrorClass::ReadOnly,
+            Some(_) => ErrorClass::Refused,
+            None => ErrorClass::Unknown,
+        }
+    }
+
+    fn is_sentinel_missing(error: &sqlx::Error) -> bool {
+        primary_code(error) == Some(SQLITE_ERROR)
+    }
+
+    fn is_rejected_value(error: &dyn DatabaseError) -> bool {
+        const INVALID_VALUE: [&str; 4] = [
+            "18",   // SQLITE_TOOBIG
+            "20",   // SQLITE_MISMATCH
+            "275",  // SQLITE_CONSTRAINT_CHECK
+            "3091", // SQLITE_CONSTRAINT_DATATYPE
+        ];
+        let code = error.try_downcast_ref().and_then(SqliteError::code);
+        code.is_some_and(|code| INVALID_VALUE.contains(&&*code))
+    }
+}
+
+/// Returns the low byte of the extended code that sqlx reports, so that `SQLITE_BUSY_RECOVERY` is `SQLITE_BUSY`.
+pub(super) fn primary_code(error: &sqlx::Error) -> Option<u32> {
+    let extended: u32 = error.as_database_error()?.code()?.parse().ok()?;
+    Some(extended & 0xFF)
+}

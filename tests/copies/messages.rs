@@ -74,6 +74,7 @@ impl Mode {
         };
         let keyed = |key: &str| Claim::new(consumer, key).unwrap();
         let numbered = |entity: &str, number: i64| Claim::in_sequence(consumer, entity, number).unwrap();
+        let entry = |key: &str, number: i64| keyed(key).sequence("account", number).consecutive_from(1);
         let [comment, quote] = AWKWARD_TEXTS;
 
         let mut messages = vec![
@@ -93,12 +94,20 @@ impl Mode {
             Message::new(numbered("partition", 0), "processed"),
             Message::new(numbered("partition", 1), "processed"),
             Message::new(numbered("partition", 1), "stale"),
+            Message::new(entry("opening", 1), "processed"),
+            Message::new(entry("opening", 2), "replayed"),
+            Message::new(entry("closing", 3), "processed"),
+            Message::new(numbered("journal", 0).consecutive_from(0), "processed"),
+            Message::new(numbered("journal", 0).consecutive_from(0), "stale"),
         ];
         if !self.is_all_or_nothing() {
             messages.extend([
                 Message::new(keyed("paid").fingerprint(100), "processed"),
                 Message::new(keyed("paid").fingerprint(900), "failed"),
                 Message::new(keyed("expired").occurred_at(SystemTime::UNIX_EPOCH), "failed"),
+                Message::new(entry("after a gap", 5), "failed"),
+                Message::new(entry("below the first", 0), "failed"),
+                Message::new(numbered("unopened journal", 1).consecutive_from(0), "failed"),
                 Message::failing(keyed("declined").sequence("declined order", 1), "SELECT 1"),
                 Message::failing(keyed("rejected"), "INSERT INTO effects VALUES (NULL)"),
                 Message::failing(numbered("partition", 2), "SELECT 1"),

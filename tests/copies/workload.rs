@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use idempotent_runtime::{Claim, deliver_each, migrate, position, purge};
+use idempotent_runtime::{Claim, deliver_each, migrate, position_of, purge};
 use sqlx::Pool;
 
 use crate::engine::{Engine, rows};
@@ -64,7 +64,7 @@ pub(crate) async fn assert_copied<DB: Engine>(primary: &Pool<DB>, copy: &Pool<DB
     assert_eq!(purge(copy).await.unwrap(), 0);
     assert_eq!(contents(copy).await, expected, "after the redelivery");
 
-    assert_eq!(position(copy, "single", "", "order").await.unwrap(), Some(6));
+    assert_eq!(position_of(copy, "single", "", "order").await.unwrap(), Some(6));
     let next = Message::new(Claim::new("single", "next").unwrap().sequence("order", 7), "processed");
     assert_eq!(Mode::Single.deliver(copy, &[next]).await, ["processed"]);
 }

@@ -2,6 +2,7 @@
 
 mod atomicity;
 pub(crate) mod batch;
+mod batch_equivalence;
 mod claim_insert;
 mod clock;
 mod consumers;

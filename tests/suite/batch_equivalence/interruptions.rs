@@ -1,0 +1,184 @@
+//! Handlers that panic, abandon a statement or lose their transaction.
+
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use idempotent_runtime::{Error, position};
+use servers::eventually;
+use sqlx::{Connection as _, Executor as _, MySqlConnection};
+use tokio::time::{advance, pause, resume};
+
+use super::comparison::{DATABASE, Shop, label, list};
+use super::script::Step::{
+    AbandonBegin, AbandonCopy, AbandonPrepare, AbandonQuery, Catch, Fail, Join, Nested, OnFirstRun, Panic, Sql,
+    TakeItem, Write,
+};
+use super::script::{Message, Step, VIOLATE_UNIQUE};
+
+/// Returns the good messages `a` and `b`, and at `index` the message `bad`.
+fn among_good_messages(index: usize, steps: &[Step]) -> Vec<Message> {
+    let mut messages = vec![Message::good("a"), Message::good("b")];
+    messages.insert(index, Message::new("bad", steps));
+    messages
+}
+
+async fn assert_good_messages_committed(shop: &Shop, context: &str) {
+    for key in ["a", "b"] {
+        assert_eq!(shop.effects_of(key).await, 1, "effects of {key}\n{context}");
+        assert!(shop.deliver(&Message::good(key)).await.unwrap().is_duplicate(), "{key}\n{context}");
+    }
+    shop.world.assert_pool_is_healthy(context).await;
+}
+
+/// Returns the key of the message whose panic reached the caller.
+async fn expect_panic(shop: &Shop, messages: &[Message]) -> String {
+    let payload = AssertUnwindSafe(shop.deliver_batch(messages)).catch_unwind().await.unwrap_err();
+    *payload.downcast().unwrap()
+}
+
+#[tokio::test]
+async fn panic_resumes_after_the_other_messages_commit() {
+    let shop = Shop::new().await;
+    for steps in [
+        vec![Panic],
+        vec![Write, Panic],
+        vec![Nested(vec![Write, Panic])],
+        vec![Join(1, vec![Write, Panic])],
+        vec![Write, Catch(vec![Sql(VIOLATE_UNIQUE)]), Panic],
+    ] {
+        for index in 0..3 {
+            shop.reset().await;
+            let messages = among_good_messages(index, &steps);
+            for _ in 0..2 {
+                assert_eq!(expect_panic(&shop, &messages).await, "bad");
+                assert_eq!((shop.world.effects().await, shop.world.claims().await), (2, 2), "{}", list(&messages));
+            }
+            assert_good_messages_committed(&shop, &list(&messages)).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn first_of_several_panics_resumes() {
+    let shop = Shop::new().await;
+    let messages = [
+        Message::new("first", [TakeItem, Panic]),
+        Message::new("a", [TakeItem, Write]),
+        Message::new("failing", [Write, Fail]),
+        Message::new("second", [Write, Panic]),
+        Message::good("b"),
+    ];
+    assert_eq!(expect_panic(&shop, &messages).await, "first");
+    assert_good_messages_committed(&shop, &list(&messages)).await;
+    assert_eq!((shop.world.effects().await, shop.world.claims().await), (2, 2));
+}
+
+#[tokio::test]
+async fn panic_holds_back_its_entity() {
+    let shop = Shop::new().await;
+    let messages = [
+        Message::good("before").offset(0, 1),
+        Message::new("bad", [Write, Panic]).offset(0, 2),
+        Message::good("after").offset(0, 3),
+        Message::good("other").offset(1, 1),
+    ];
+    assert_eq!(expect_panic(&shop, &messages).await, "bad");
+    for entity in ["0", "1"] {
+        assert_eq!(position(&shop.world.pool, "tests", "", entity).await.unwrap(), Some(1));
+    }
+    assert_eq!(shop.world.effects().await, 2);
+}
+
+#[tokio::test]
+async fn abandoned_statement_does_not_keep_its_neighbours_from_committing() {
+    let shop = Shop::new().await;
+    let mut ways = vec![AbandonQuery("SELECT id FROM effects"), AbandonQuery("SELECT id FROM missing")];
+    if DATABASE == "PostgreSQL" {
+        ways.push(AbandonCopy);
+    }
+    for abandon in ways {
+        for steps in [vec![Write, abandon.clone()], vec![Write, abandon.clone(), Fail]] {
+            for index in 0..3 {
+                assert_neighbours_commit(&shop, index, &steps).await;
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn abandoned_prepare_does_not_keep_its_neighbours_from_committing() {
+    let shop = Shop::new().await;
+    for index in 0..3 {
+        assert_neighbours_commit(&shop, index, &[Write, AbandonPrepare]).await;
+    }
+}
+
+async fn assert_neighbours_commit(shop: &Shop, index: usize, steps: &[Step]) {
+    shop.reset().await;
+    let messages = among_good_messages(index, steps);
+    let mut results = tokio::select! {
+        results = shop.deliver_batch(&messages) => results,
+        () = skip_reply_timeouts(shop), if DATABASE == "MySQL" => panic!("the batch hangs\n{}", list(&messages)),
+    };
+    let context = format!("{results:?}\n{}", list(&messages));
+    let own = results.remove(index);
+    assert!(results.iter().all(Result::is_ok), "{context}");
+    assert_good_messages_committed(shop, &context).await;
+
+    if label(&own) == "retry" {
+        shop.deliver(&Message::good("bad")).await.unwrap();
+    }
+    assert_eq!(shop.effects_of("bad").await, 1, "{context}");
+}
+
+/// Moves the clock on, by up to ten minutes, while sqlx waits for a reply from an idle MySQL server.
+async fn skip_reply_timeouts(shop: &Shop) {
+    let idle_sessions = "
+        SELECT id FROM information_schema.processlist WHERE db = database() AND command = 'Sleep' AND time > 1";
+    let mut connection = MySqlConnection::connect(shop.world.database.url()).await.unwrap();
+    // Small steps let the timeouts fire in their usual order.
+    for _ in 0..600 {
+        // One is the test's observer, and the other the pool's only connection.
+        let is_stalled = async || connection.fetch_all(idle_sessions).await.unwrap().len() == 2;
+        eventually("the batch ends or stalls", is_stalled).await;
+        pause();
+        advance(Duration::from_secs(1)).await;
+        resume();
+    }
+}
+
+/// After the end, the body's write may autocommit. A second run would double it.
+#[tokio::test]
+async fn body_that_outlives_its_transaction_is_not_run_again() {
+    let shop = Shop::new().await;
+    let end = match DATABASE {
+        "SQLite" => Catch(vec![Sql("INSERT OR ROLLBACK INTO effects VALUES (NULL)")]),
+        _ => AbandonBegin,
+    };
+    for rest in [vec![Write], vec![Nested(vec![Write])], vec![Write, OnFirstRun(vec![Fail])]] {
+        let steps = [vec![OnFirstRun(vec![end.clone()])], rest].concat();
+        shop.reset().await;
+        let alone = shop.deliver(&Message::new("bad", steps.clone())).await;
+        let effects_alone = shop.effects_of("bad").await;
+
+        for index in 0..3 {
+            shop.reset().await;
+            let messages = among_good_messages(index, &steps);
+            let mut results = shop.deliver_batch(&messages).await;
+            let context = format!("alone: {alone:?}\nin a batch: {results:?}\n{}", list(&messages));
+            let own = results.remove(index);
+            assert_eq!(results.iter().map(label).collect::<Vec<_>>(), ["processed"; 2], "{context}");
+            assert_good_messages_committed(&shop, &context).await;
+
+            let expected = if own.is_ok() { 1 } else { effects_alone };
+            assert_eq!(shop.effects_of("bad").await, expected, "{context}");
+            assert_ne!(label(&own), "dead letter", "{context}");
+            assert!(is_lost(&own) || !is_lost(&alone), "{context}");
+        }
+    }
+}
+
+fn is_lost<T>(result: &sqlx::Result<T>) -> bool {
+    result.as_ref().is_err_and(|error| matches!(Error::find(error), Some(Error::TransactionLost { .. })))
+}

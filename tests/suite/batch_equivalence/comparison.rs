@@ -14,6 +14,14 @@ pub(super) const DATABASE: &str = <Db as Database>::NAME;
 
 type Delivered = sqlx::Result<Outcome<Vec<i64>>>;
 
+/// When the foreign key of `orders` is checked. The mere presence of a deferred one can change how a batch runs.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum ForeignKey {
+    Immediate,
+    /// The same as `Immediate` on MySQL and MariaDB.
+    Deferred,
+}
+
 /// A database with the tables that [`Message`]s use. It starts with one customer and one item in stock.
 pub(super) struct Shop {
     pub(super) world: World,
@@ -21,10 +29,11 @@ pub(super) struct Shop {
 }
 
 impl Shop {
-    pub(super) async fn new() -> Self {
+    pub(super) async fn new(foreign_key: ForeignKey) -> Self {
         // With one connection, whatever a delivery leaves on it affects the next.
         let world = World::with(PoolOptions::new().max_connections(1)).await;
-        let deferred = if DATABASE == "MySQL" { "" } else { "DEFERRABLE INITIALLY DEFERRED" };
+        let is_deferred = foreign_key == ForeignKey::Deferred && DATABASE != "MySQL";
+        let deferred = if is_deferred { "DEFERRABLE INITIALLY DEFERRED" } else { "" };
         let tables = format!(
             "CREATE TABLE customers (id int PRIMARY KEY);
              CREATE TABLE orders (customer int, FOREIGN KEY (customer) REFERENCES customers (id) {deferred});
@@ -97,8 +106,8 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    pub(super) async fn new() -> Self {
-        Self { batched: Shop::new().await, single: Shop::new().await }
+    pub(super) async fn new(foreign_key: ForeignKey) -> Self {
+        Self { batched: Shop::new(foreign_key).await, single: Shop::new(foreign_key).await }
     }
 
     pub(super) async fn reset(&self) {

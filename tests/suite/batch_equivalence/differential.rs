@@ -2,7 +2,7 @@
 
 use fastrand::Rng;
 
-use super::comparison::Comparison;
+use super::comparison::{Comparison, ForeignKey};
 use super::script::{INSERT_ORPHAN, Message, RESTOCK, Step, VIOLATE_CHECK, VIOLATE_UNIQUE};
 use crate::suite::harness::random;
 
@@ -10,7 +10,16 @@ const ROUNDS: usize = 30;
 
 #[tokio::test]
 async fn random_batches_match_single_deliveries() {
-    let mut comparison = Comparison::new().await;
+    compare_random_batches(ForeignKey::Immediate).await;
+}
+
+#[tokio::test]
+async fn random_batches_with_a_deferred_constraint_match_single_deliveries() {
+    compare_random_batches(ForeignKey::Deferred).await;
+}
+
+async fn compare_random_batches(foreign_key: ForeignKey) {
+    let mut comparison = Comparison::new(foreign_key).await;
     let mut random = random();
     for _ in 0..ROUNDS {
         let options = Options::random(&mut random);

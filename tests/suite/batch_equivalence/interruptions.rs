@@ -9,7 +9,7 @@ use servers::eventually;
 use sqlx::{Connection as _, Executor as _, MySqlConnection};
 use tokio::time::{advance, pause, resume};
 
-use super::comparison::{DATABASE, Shop, label, list};
+use super::comparison::{DATABASE, ForeignKey, Shop, label, list};
 use super::script::Step::{
     AbandonBegin, AbandonCopy, AbandonPrepare, AbandonQuery, Catch, Fail, Join, Nested, OnFirstRun, Panic, Sql,
     TakeItem, Write,
@@ -39,7 +39,7 @@ async fn expect_panic(shop: &Shop, messages: &[Message]) -> String {
 
 #[tokio::test]
 async fn panic_resumes_after_the_other_messages_commit() {
-    let shop = Shop::new().await;
+    let shop = Shop::new(ForeignKey::Immediate).await;
     for steps in [
         vec![Panic],
         vec![Write, Panic],
@@ -61,7 +61,7 @@ async fn panic_resumes_after_the_other_messages_commit() {
 
 #[tokio::test]
 async fn first_of_several_panics_resumes() {
-    let shop = Shop::new().await;
+    let shop = Shop::new(ForeignKey::Immediate).await;
     let messages = [
         Message::new("first", [TakeItem, Panic]),
         Message::new("a", [TakeItem, Write]),
@@ -76,7 +76,7 @@ async fn first_of_several_panics_resumes() {
 
 #[tokio::test]
 async fn panic_holds_back_its_entity() {
-    let shop = Shop::new().await;
+    let shop = Shop::new(ForeignKey::Immediate).await;
     let messages = [
         Message::good("before").offset(0, 1),
         Message::new("bad", [Write, Panic]).offset(0, 2),
@@ -92,7 +92,7 @@ async fn panic_holds_back_its_entity() {
 
 #[tokio::test]
 async fn abandoned_statement_does_not_keep_its_neighbours_from_committing() {
-    let shop = Shop::new().await;
+    let shop = Shop::new(ForeignKey::Immediate).await;
     let mut ways = vec![AbandonQuery("SELECT id FROM effects"), AbandonQuery("SELECT id FROM missing")];
     if DATABASE == "PostgreSQL" {
         ways.push(AbandonCopy);
@@ -108,7 +108,7 @@ async fn abandoned_statement_does_not_keep_its_neighbours_from_committing() {
 
 #[tokio::test]
 async fn abandoned_prepare_does_not_keep_its_neighbours_from_committing() {
-    let shop = Shop::new().await;
+    let shop = Shop::new(ForeignKey::Immediate).await;
     for index in 0..3 {
         assert_neighbours_commit(&shop, index, &[Write, AbandonPrepare]).await;
     }
@@ -151,7 +151,7 @@ async fn skip_reply_timeouts(shop: &Shop) {
 /// After the end, the body's write may autocommit. A second run would double it.
 #[tokio::test]
 async fn body_that_outlives_its_transaction_is_not_run_again() {
-    let shop = Shop::new().await;
+    let shop = Shop::new(ForeignKey::Immediate).await;
     let end = match DATABASE {
         "SQLite" => Catch(vec![Sql("INSERT OR ROLLBACK INTO effects VALUES (NULL)")]),
         _ => AbandonBegin,

@@ -9,7 +9,7 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection};
 
 use crate::suite::harness::{Tx, claim, drop_after, record};
 
-/// Valid until the commit, except on MySQL and MariaDB, which cannot defer a foreign key.
+/// Violates the foreign key, which may be deferred.
 pub(super) const INSERT_ORPHAN: &str = "INSERT INTO orders VALUES (404)";
 pub(super) const VIOLATE_UNIQUE: &str = "INSERT INTO customers VALUES (1)";
 pub(super) const VIOLATE_CHECK: &str = "UPDATE stock SET items = -1";

@@ -1,11 +1,13 @@
 //! The command line.
 
+use std::time::Duration;
+
 use crate::Result;
 use crate::cases::{self, Group};
 use crate::engine::Engine;
 
 pub(crate) const USAGE: &str = "\
-usage: cargo bench -p bench -- [DATABASE]... [GROUP]... [--rounds=N] [--no-baseline] [--chart]
+usage: cargo bench -p bench -- [DATABASE]... [GROUP]... [--rounds=N] [--turn=N] [--no-baseline] [--chart]
        cargo bench -p bench -- [DATABASE]... instructions [--no-baseline]
        cargo bench -p bench -- [DATABASE]... CLAIMS
 
@@ -15,6 +17,7 @@ GROUP          single, latency, redis, duplicates, batch, failing, transfers, sl
 instructions   count the client's instructions for one delivery (needs valgrind)
 CLAIMS         fill a table with this many claims, then measure its size and a purge
 --rounds=N     run N rounds instead of as many as fit in the group's time
+--turn=N       make each turn last N seconds, at most 20
 --no-baseline  do not compare with the previous release, which is built from git history
 --chart        write docs/benchmarks.svg (needs the groups single and batch)";
 
@@ -52,6 +55,10 @@ impl Options {
                 names.push(argument.as_str());
             } else if let Some(Ok(rounds @ 1..)) = argument.strip_prefix("--rounds=").map(str::parse::<u32>) {
                 options.rounds = Some(rounds);
+            } else if let Some(Ok(seconds @ 1..=20)) = argument.strip_prefix("--turn=").map(str::parse::<u64>) {
+                for group in &mut options.groups {
+                    group.timing.turn = Duration::from_secs(seconds);
+                }
             } else if let Ok(claims @ 1..) = argument.parse::<usize>() {
                 options.task = Task::Capacity { claims };
             } else {

@@ -56,6 +56,10 @@ pub(crate) async fn round<DB: Backend>(
             let [] = child.read().await?;
             children.push(child);
         }
+        if load.processes() > 1 && DB::NAME != "SQLite" {
+            // The processes warmed up alone, so each worker makes one call that competes for rows.
+            take_turn(&mut children, load, Duration::from_millis(1)).await?;
+        }
         contestants.push(Contestant { trial, children, sample: Sample::default() });
     }
 

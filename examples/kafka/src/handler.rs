@@ -1,6 +1,6 @@
 //! Writes a record to the database, either as a credit or as a dead letter.
 
-use idempotent_runtime::{Claim, Outcome, dead_letter, deliver, idempotent};
+use idempotent_runtime::{Claim, Outcome, Template, dead_letter, deliver, idempotent};
 use sqlx::{PgExecutor, PgPool, PgTransaction};
 
 pub(crate) const SCHEMA: &str = r#"
@@ -19,8 +19,8 @@ pub(crate) const TOPIC: &str = "credits";
 pub(crate) const CONSUMER: &str = "billing.credits";
 
 /// Must match `entity` in the attribute below.
-pub(crate) fn entity(partition: i32) -> String {
-    format!("credits/{partition}")
+pub(crate) fn entity(partition: &i32) -> sqlx::Result<Template<'_>> {
+    Template::new("credits/{record.partition}", &[partition])
 }
 
 pub(crate) struct Record {
@@ -67,7 +67,7 @@ pub(crate) async fn store_dead_letter(
     record: &Record,
     error: &sqlx::Error,
 ) -> sqlx::Result<Outcome<()>> {
-    let claim = Claim::in_sequence(CONSUMER, entity(record.partition), record.offset)?;
+    let claim = Claim::in_sequence(CONSUMER, entity(&record.partition)?, record.offset)?;
     deliver(pool, &claim, async |tx| insert_dead_letter(&mut **tx, record, error).await).await
 }
 

@@ -1,7 +1,7 @@
 //! Keeps the client's offsets in step with the positions in the database.
 
 use consumer_support::{Shutdown, outage};
-use idempotent_runtime::{Claim, deliver};
+use idempotent_runtime::{Claim, deliver, position_of};
 use rdkafka::consumer::{BaseConsumer, Consumer as _, ConsumerContext, Rebalance, StreamConsumer};
 use rdkafka::{ClientContext, Offset};
 use sqlx::PgPool;
@@ -53,7 +53,7 @@ pub(crate) async fn catch_up(client: &Client, partition: i32) -> anyhow::Result<
     if let Some(Offset::Offset(next)) = read
         && position < Some(next - 1)
     {
-        let claim = Claim::in_sequence(CONSUMER, entity(partition), next - 1)?;
+        let claim = Claim::in_sequence(CONSUMER, entity(&partition)?, next - 1)?;
         outage::retry_database(shutdown, || deliver(pool, &claim, async |_| Ok(()))).await?;
         position = Some(next - 1);
     }
@@ -64,7 +64,7 @@ pub(crate) async fn catch_up(client: &Client, partition: i32) -> anyhow::Result<
 }
 
 async fn last_offset(pool: &PgPool, partition: i32) -> sqlx::Result<Option<i64>> {
-    idempotent_runtime::position(pool, CONSUMER, "", &entity(partition)).await
+    position_of(pool, CONSUMER, "", entity(&partition)?).await
 }
 
 /// Returns the offset at which a partition resumes, or `None` if it has never been read.

@@ -1,0 +1,96 @@
+//! Other crates in a user's build must not change results.
+//!
+//! Cargo unifies features, so `program.rs` is built outside the workspace, with `serde_json`'s optional features.
+//! It shares a database with this test, which has the default `serde_json`.
+
+mod json;
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use idempotent_runtime::{Outcome, migrate};
+use sqlx::SqlitePool;
+use tempfile::TempDir;
+
+/// sqlx and tokio are as in the README, so that its tests and this one share compiled dependencies.
+const MANIFEST: &str = r#"
+[package]
+name = "other-crates"
+edition = "2024"
+
+[[bin]]
+name = "other-crates"
+path = 'REPOSITORY/tests/other_crates/program.rs'
+
+[dependencies]
+idempotent-runtime = { path = 'REPOSITORY/idempotent-runtime', features = ["json", "replay", "serde", "sqlite"] }
+serde = { version = "1", default-features = false, features = ["derive"] }
+serde_json = { version = "1", features = ["arbitrary_precision", "preserve_order"] }
+sqlx = { version = "0.9.1", default-features = false, features = ["runtime-tokio", "sqlite"] }
+tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
+"#;
+
+#[tokio::test]
+async fn builds_with_and_without_other_crates_agree() {
+    assert!(!json::has_arbitrary_precision());
+    let project = project("");
+    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap();
+    run(Command::new(env!("CARGO")).args(["build", "--target-dir"]).arg(target).current_dir(&project));
+
+    let database = servers::Database::sqlite().await;
+    let pool = SqlitePool::connect(database.url()).await.unwrap();
+    migrate(&pool).await.unwrap();
+
+    json::check_fields(&pool, "default").await;
+    json::submit_bodies(&pool, "default", Outcome::Processed(())).await;
+    run(Command::new(target.join("debug/other-crates")).arg(database.url()));
+    json::submit_bodies(&pool, "features", Outcome::Duplicate).await;
+}
+
+#[test]
+fn a_second_version_of_the_library_fails_the_build() {
+    let project = project(r#"other = { package = "idempotent-runtime", path = "other" }"#);
+    let copy = project.path().join("other");
+    run(Command::new("cp").arg("-R").arg(repository().join("idempotent-runtime")).arg(&copy));
+    let manifest = fs::read_to_string(copy.join("Cargo.toml"))
+        .unwrap()
+        .replace("\nversion.workspace = true", "\nversion = \"99.0.0\"")
+        .replace("../idempotent-macros", repository().join("idempotent-macros").to_str().unwrap());
+    fs::write(copy.join("Cargo.toml"), manifest).unwrap();
+
+    let output = Command::new(env!("CARGO")).arg("check").current_dir(&project).output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && error.contains("idempotent-runtime-allows-one-version-per-program"), "{error}");
+}
+
+/// Cargo cannot keep version 0.1.0 out of a build. This stands in for its list of handlers.
+#[linkme::distributed_slice]
+static IDEMPOTENT_RUNTIME_HANDLERS: [u8];
+
+#[test]
+fn version_0_1_0_can_be_in_the_same_program() {
+    assert!(IDEMPOTENT_RUNTIME_HANDLERS.is_empty());
+    assert!(idempotent_runtime::catalog().to_string().starts_with("| consumer |"));
+}
+
+fn repository() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+}
+
+/// Creates the package of `program.rs`, with the workspace's settings and lock file.
+fn project(extra_dependencies: &str) -> TempDir {
+    let workspace = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
+    let settings = &workspace[workspace.find("[workspace.package]").unwrap()..];
+    let manifest = MANIFEST.replace("REPOSITORY", repository().to_str().unwrap());
+
+    let project = tempfile::tempdir().unwrap();
+    fs::write(project.path().join("Cargo.toml"), format!("{manifest}{extra_dependencies}\n{settings}")).unwrap();
+    fs::copy(repository().join("Cargo.lock"), project.path().join("Cargo.lock")).unwrap();
+    project
+}
+
+fn run(command: &mut Command) {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{command:?}\n{}", String::from_utf8_lossy(&output.stderr));
+}

@@ -1,0 +1,60 @@
+//! The program that `main.rs` builds. Its argument is the URL of a database that the default build has written to.
+
+mod json;
+
+use idempotent_runtime::{Claim, KeyPart as _, Outcome, replay};
+use serde::{Deserialize, Serialize};
+use sqlx::SqlitePool;
+
+use crate::json::{parse, submit};
+
+#[tokio::main]
+async fn main() {
+    assert!(json::has_arbitrary_precision());
+    let pool = SqlitePool::connect(&std::env::args().nth(1).unwrap()).await.unwrap();
+
+    json::submit_bodies(&pool, "default", Outcome::Duplicate).await;
+    json::submit_bodies(&pool, "features", Outcome::Processed(())).await;
+    json::check_fields(&pool, "features").await;
+    stored_fingerprints_still_match(&pool).await;
+    keys_keep_every_digit();
+    floats_in_tagged_enums_are_replayed(&pool).await;
+}
+
+/// These are the fingerprints that commit `d58148a` stores with `arbitrary_precision`.
+async fn stored_fingerprints_still_match(pool: &SqlitePool) {
+    for (text, stored) in [
+        ("0.10000000000000001", "d5312ed14463cd669e32289b28705ed920bb15b404f2804a4996ec88aabb90b6"),
+        ("100000000000000000000", "d5312ed17bfbd5c4e03c9fb90d62a5dde5e00b54d55c46e9f4a803aea162b80c"),
+        ("[-0]", "d5312ed1d96e74a71dac47ee699122c933371b67cf497222a52e8917219bda07"),
+    ] {
+        let claim = Claim::new("stored", text).unwrap();
+        submit(pool, claim.clone()).await.unwrap();
+        let update = "UPDATE processed_messages SET fingerprint = unhex(?) WHERE consumer = 'stored'";
+        sqlx::query(update).bind(stored).execute(pool).await.unwrap();
+
+        assert_eq!(submit(pool, claim.clone().fingerprint(parse(text))).await.expect(text), Outcome::Duplicate);
+        submit(pool, claim.fingerprint(parse("0.2"))).await.expect_err(text);
+    }
+}
+
+fn keys_keep_every_digit() {
+    for text in ["7", "-0", "100000000000000000001"] {
+        assert_eq!(parse(text).key_part().as_deref(), Some(text));
+    }
+}
+
+/// serde buffers the content of a tagged enum, where `arbitrary_precision` turns a float into a map.
+async fn floats_in_tagged_enums_are_replayed(pool: &SqlitePool) {
+    #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "status")]
+    enum Reply {
+        Quoted { rate: f64, fee: f32 },
+    }
+
+    let claim = Claim::new("quote", 1).unwrap();
+    let reply = Reply::Quoted { rate: 1.1, fee: 0.1 };
+    for expected in [Outcome::Processed(reply), Outcome::Replayed(reply)] {
+        assert_eq!(replay(pool, &claim, async |_| Ok::<_, sqlx::Error>(reply)).await.unwrap(), expected);
+    }
+}

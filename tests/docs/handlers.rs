@@ -68,6 +68,33 @@ mod order {
         }
         assert_eq!(db.count("orders WHERE status = 'shipped'").await, 1);
     }
+
+    #[tokio::test]
+    async fn an_early_entry_runs_when_it_is_redelivered() {
+        let db = Fixture::new().await;
+        for (version, is_ok) in [(1, true), (3, false), (2, true), (3, true), (2, true)] {
+            assert_eq!(book_entry(&db.app, &Entry { account: 7, version, cents: version }).await.is_ok(), is_ok);
+        }
+        assert_eq!((db.count("payments").await, db.count("payments WHERE cents = id").await), (3, 3));
+    }
+
+    #[tokio::test]
+    async fn a_restart_after_a_purge_does_not_rerun_copies_of_events() {
+        let db = Fixture::new().await;
+        let topic = "eu/order-events";
+        for expected in [None, Some(4)] {
+            let pool = db.app.clone();
+            let start = tokio::spawn(async move { next_offset(&pool, topic, 0).await }).await.unwrap().unwrap();
+            assert_eq!(start, expected);
+            for (offset, id) in (0..).zip(["a", "b", "a", "b"]) {
+                let record =
+                    Record { topic: topic.to_owned(), partition: 0, offset, event_id: id.to_owned(), cents: 5 };
+                on_record(&db.app, &record).await.unwrap();
+            }
+            assert_eq!(db.count("payments").await, 2);
+            db.execute("DELETE FROM processed_messages").await;
+        }
+    }
 }
 
 mod services {

@@ -1,6 +1,6 @@
 //! Stages each incident of the runbook and resolves it with the page's SQL, under the restricted account.
 
-use idempotent_runtime::{Claim, Outcome, migrate, position, replay};
+use idempotent_runtime::{Claim, Error, Outcome, migrate, position, replay};
 use servers::{Database, Server, eventually};
 use sqlx::{AssertSqlSafe, ColumnIndex, Decode, Executor, MySqlPool, Pool, Row as _, SqlitePool, Type};
 
@@ -49,6 +49,10 @@ where
         find_claim,
         find_position,
         delete_claim,
+        find_expected,
+        skip,
+        skip_first,
+        set_positions,
         consumers,
         merge,
         merge_mysql,
@@ -81,6 +85,35 @@ where
     run(&delete_claim).await;
     assert_eq!(deliver(claim(OLD, "evt_123")).await, Outcome::Processed(1));
 
+    // An entity is blocked, first by number 1 and then by number 5.
+    let book = async |account: i64, version: i64| {
+        let claim = Claim::in_sequence("ledger.book", account, version)?.consecutive_from(1);
+        idempotent_runtime::deliver(pool, &claim, async |_| Ok::<_, sqlx::Error>(())).await
+    };
+    let is_gap = |error: sqlx::Error| matches!(Error::find(&error), Some(Error::SequenceGap { .. }));
+    assert!(book(7, 2).await.is_err_and(is_gap));
+    assert!(run(&find_expected).await.is_empty());
+    run(&skip_first).await;
+    for version in 2..=4 {
+        assert!(book(7, version).await.unwrap().is_processed());
+    }
+    assert!(book(7, 6).await.is_err_and(is_gap));
+    assert_eq!(run(&find_expected).await[0].get::<i64, _>(0), 5);
+    for expected in [Outcome::Processed(()), Outcome::Stale] {
+        run(&skip).await;
+        assert_eq!(book(7, 6).await.unwrap(), expected);
+    }
+
+    // Existing entities need positions.
+    assert!(book(8, 41).await.is_err_and(is_gap));
+    run(&set_positions.replace("ledgers", "(SELECT 8 AS id, 40 AS version) AS ledgers")).await;
+    let last = Claim::in_sequence("ledger.book", 9, 40).unwrap();
+    idempotent_runtime::deliver(pool, &last, async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
+    for account in [8, 9] {
+        assert_eq!(book(account, 40).await.unwrap(), Outcome::Stale);
+        assert!(book(account, 41).await.unwrap().is_processed());
+    }
+
     // A handler was renamed: the new name is behind on order 7, ahead on order 8, and has not seen order 9.
     deliver(claim(OLD, "b").sequence("order-8", 5)).await;
     deliver(claim(OLD, "c").sequence("order-9", 5)).await;
@@ -100,7 +133,7 @@ where
 
 #[tokio::test]
 async fn a_blocked_session_is_listed_with_its_blocker() {
-    let [.., recipe] = recipes::<12>("operating");
+    let [.., recipe] = recipes::<16>("operating");
     let db = Fixture::new().await;
     let mut blocker = db.owner.begin().await.unwrap();
     let pid: i32 = sqlx::query_scalar("SELECT pg_backend_pid()").fetch_one(&mut *blocker).await.unwrap();

@@ -2,7 +2,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use idempotent_runtime::{Claim, Error, Outcome, Ties, UnixMillis, deliver, deliver_each, idempotent, position};
+use idempotent_runtime::{
+    Claim, Error, Outcome, Template, Ties, UnixMillis, deliver, deliver_each, idempotent, position, position_of,
+};
 use sqlx::{Executor as _, Transaction};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -78,6 +80,43 @@ async fn without_a_key_the_number_decides() {
     let claim = Claim::in_sequence("tests.offsets", "m", 2).unwrap();
     assert!(deliver(&world.pool, &claim, async |tx| record(tx, "m").await).await.unwrap().is_processed());
     assert_eq!(position(&world.pool, "tests.offsets", "", "m").await.unwrap(), Some(2));
+}
+
+#[idempotent(sequence(entity = "{topic}-{partition}", number = "offset"), sender = "{cluster}")]
+async fn mirror(
+    tx: &mut Transaction<'_, Db>,
+    cluster: &str,
+    topic: &str,
+    partition: u32,
+    offset: i64,
+) -> sqlx::Result<()> {
+    record(tx, "mirror").await
+}
+
+#[tokio::test]
+async fn a_position_is_found_from_the_parts_of_its_template() {
+    let world = World::new().await;
+    // A sender is hashed at a shorter length than an entity.
+    for (offset, name) in (0..).zip(["order-events", "100 % \u{e9}'", &"a".repeat(200), &"a".repeat(300)]) {
+        mirror(&world.pool, name, name, 3, offset).await.unwrap();
+        for (partition, expected) in [(3, Some(offset)), (4, None)] {
+            let entity = Template::new("{topic}-{partition}", &[&name, &partition]).unwrap();
+            assert_eq!(position_of(&world.pool, "tests.mirror", name, entity).await.unwrap(), expected, "{name}");
+        }
+    }
+
+    let claim = Claim::in_sequence("tests", ("a:b", 1), 5).unwrap();
+    deliver(&world.pool, &claim, async |tx| record(tx, "m").await).await.unwrap();
+    assert_eq!(position_of(&world.pool, "tests", "", ("a:b", 1)).await.unwrap(), Some(5));
+}
+
+#[tokio::test]
+async fn looking_up_a_position_with_a_missing_part_is_an_error() {
+    let world = World::new().await;
+    for (sender, entity) in [(Some(""), ""), (Some(" "), "a"), (None, "a")] {
+        let error = position_of(&world.pool, "tests", sender, entity).await.unwrap_err();
+        assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+    }
 }
 
 #[tokio::test]

@@ -5,6 +5,8 @@ pub(crate) mod batch;
 mod batch_equivalence;
 mod claim_insert;
 mod clock;
+mod consecutive;
+mod consecutive_workers;
 mod consumers;
 mod disposition;
 mod duplicates;

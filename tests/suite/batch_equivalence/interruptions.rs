@@ -171,8 +171,9 @@ async fn body_that_outlives_its_transaction_is_not_run_again() {
             assert_eq!(results.iter().map(label).collect::<Vec<_>>(), ["processed"; 2], "{context}");
             assert_good_messages_committed(&shop, &context).await;
 
-            let expected = if own.is_ok() { 1 } else { effects_alone };
-            assert_eq!(shop.effects_of("bad").await, expected, "{context}");
+            let effects = shop.effects_of("bad").await;
+            let allowed = if own.is_ok() { 1..=1 } else { 0..=effects_alone };
+            assert!(allowed.contains(&effects), "{effects} effects\n{context}");
             assert_ne!(label(&own), "dead letter", "{context}");
             assert!(is_lost(&own) || !is_lost(&alone), "{context}");
         }

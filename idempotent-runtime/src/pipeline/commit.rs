@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use sqlx::{Connection, Transaction};
 
-use super::delivery::Delivery;
+use super::delivery::{Delivery, Loss};
 use super::nesting::Witness;
 use crate::error::Error;
 use crate::store::errors::ErrorClass;
@@ -82,8 +82,10 @@ impl<DB: Store> Claimed<'_, DB> {
         verdict: Verdict,
     ) -> sqlx::Result<bool> {
         if DB::is_sentinel_missing(error) {
-            delivery.has_ended_early = true;
+            delivery.loss = Some(Loss::Ended);
             log_early_end(&*self.transaction, delivery.consumer());
+        } else {
+            delivery.loss = Some(Loss::Aborted);
         }
         let inspect = async {
             DB::execute_checked(&mut self.transaction, DB::RESET_TRANSACTION).await?;

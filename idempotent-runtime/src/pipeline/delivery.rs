@@ -26,8 +26,7 @@ pub(crate) struct Delivery<'a> {
     pub(super) has_advanced: bool,
     /// The message that was rejected before the handler ran, if the error has one.
     pub(super) rejected: Option<usize>,
-    /// Whether the transaction had already ended when the handler returned.
-    pub(super) has_ended_early: bool,
+    pub(super) loss: Option<Loss>,
     pub(super) server: Server,
     pub(super) scope: Option<Scope>,
     /// The token of the first claim; later claims count up from it.
@@ -45,6 +44,14 @@ pub(crate) enum Mode {
     Each,
     /// One call for each new message.
     Batch,
+}
+
+/// How a transaction was lost before its handler returned.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Loss {
+    /// A statement failed, and the database rejected all later ones.
+    Aborted,
+    Ended,
 }
 
 /// The part of a delivery that the code around the handler reads and writes.
@@ -93,7 +100,7 @@ impl<'a> Delivery<'a> {
             work: Work::default(),
             has_advanced: false,
             rejected: None,
-            has_ended_early: false,
+            loss: None,
             server: Server::default(),
             scope: None,
             token: random_token(),

@@ -20,8 +20,11 @@ pub(crate) struct BatchLock {
 pub(crate) struct Boundaries {
     /// Follows each message, and fails if the sentinel is missing. With `None`, nothing is sent between messages.
     pub(crate) after_each: Option<String>,
-    /// Releases the batch lock, unless the end of the transaction does.
-    pub(crate) unlock: Option<&'static str>,
+    /// Restores the settings and releases the batch lock, unless the end of the transaction does.
+    pub(crate) after_all: Option<String>,
+    /// Whether to run the handlers in a nested transaction. If one leaves the transaction aborted, the next one's
+    /// `begin()` fails, and sqlx rolls back one level too many. Without a spare level, its writes would autocommit.
+    pub(crate) needs_spare_level: bool,
 }
 
 /// How one database shares a transaction between messages.
@@ -30,8 +33,9 @@ pub(crate) trait BatchStore: Store {
     const MAX_GROUP: usize = 1000;
     /// Whether statements autocommit once the delivery's transaction has ended.
     const AUTOCOMMITS_AFTER_END: bool = true;
-    /// Whether [`share`](Self::share) makes the handler's lock waits fail after [`CONTENTION_THRESHOLD`].
-    const LIMITS_LOCK_WAITS: bool = false;
+    /// Whether handlers can block each other. If so, [`share`](Self::share) limits their lock waits, to no less than
+    /// [`CONTENTION_THRESHOLD`].
+    const HAS_ROW_LOCKS: bool = true;
 
     /// Prepares the open transaction for several messages. Returns `None` or an error if they cannot share it.
     fn share(connection: &mut Self::Connection, lock: Option<BatchLock>) -> impl Reply<Option<Boundaries>>;

@@ -11,7 +11,6 @@ use crate::api::report::{report_failure, report_message};
 use crate::claim::Claim;
 use crate::error::Error;
 use crate::outcome::Outcome;
-use crate::pipeline::batch::contention::Sharing;
 use crate::pipeline::delivery::validate;
 use crate::pipeline::nesting::reported_index;
 use crate::store::rows::PrimaryKey;
@@ -30,8 +29,8 @@ impl<E> From<sqlx::Error> for Stop<E> {
 }
 
 /// Messages that run in one transaction.
+#[derive(Default)]
 pub(super) struct Group {
-    pub(super) sharing: Sharing,
     /// Their indexes in the batch.
     pub(super) indexes: Vec<usize>,
     pub(super) claims: Vec<Claim>,

@@ -90,16 +90,15 @@ where
 {
     let codec = codec.as_ref();
     let mut progress = Progress::<DB, T, E>::new(pool, claims);
-    while let Some(group) = progress.next_group() {
+    while let Some((group, mut run)) = progress.next_group() {
         let mut delivery = Delivery::new(&group.claims, Mode::Batch, progress.messages.span.clone());
         delivery.replays = codec.is_some();
-        let mut run = GroupRun::new(group.claims[0].consumer, group.sharing);
         let pass = Pass { group: &group, run: &mut run, codec, handler: handler.clone() };
         let call = Call { delivery, codec: None };
         let finished = process(pool, call, async move |tx, work| pass.call_handlers(tx, work).await).await;
         let delivery = &finished.call.delivery;
         match finished.output {
-            Ok(values) => progress.group_succeeded(&group, &run, delivery, values.unwrap_or_default(), codec),
+            Ok(values) => progress.group_succeeded(&group, delivery, values.unwrap_or_default(), codec),
             Err(error) => progress.group_failed(&group, &run, delivery, error),
         }
     }
@@ -126,7 +125,7 @@ impl<T, F> Pass<'_, T, F> {
         F: AsyncFnOnce(&mut Transaction<'_, DB>, usize) -> Result<T, E> + Clone,
     {
         let Self { group, run, codec, handler } = self;
-        run.open::<DB>(transaction, group.indexes.len()).await?;
+        run.open::<DB>(transaction).await?;
         let mut values = Vec::new();
         for (offset, &index) in group.indexes.iter().enumerate() {
             if work.decisions[offset] != Decision::Run {

@@ -23,19 +23,31 @@ pub(super) struct Progress<'p, DB: Database, T, E> {
     /// Every message before this index has its result.
     next: usize,
     plan: Plan,
-    /// The number of groups in a row that have ended in a conflict.
-    conflicts: u32,
+    /// The last group that had to be repeated, and how often.
+    repeated: Vec<usize>,
+    repeats: u32,
+    /// See [`Step::ReportProvisionally`].
+    provisional: Option<usize>,
     /// Whether a group has used up the `wait`. Later groups do not wait again.
     has_waited: bool,
 }
 
 impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
     pub(super) fn new(pool: &'p Pool<DB>, claims: Vec<sqlx::Result<Claim>>) -> Self {
-        Self { pool, messages: Messages::new(claims), next: 0, plan: Plan::default(), conflicts: 0, has_waited: false }
+        Self {
+            pool,
+            messages: Messages::new(claims),
+            next: 0,
+            plan: Plan::default(),
+            repeated: Vec::new(),
+            repeats: 0,
+            provisional: None,
+            has_waited: false,
+        }
     }
 
     /// Returns the next messages to run, or `None` if every message has a result.
-    pub(super) fn next_group(&mut self) -> Option<Group> {
+    pub(super) fn next_group(&mut self) -> Option<(Group, GroupRun)> {
         let (consumer, isolation) = loop {
             if let Some(message) = self.messages.pending.get_mut(self.next)? {
                 let Some(stop) = message.stop.take() else { break (message.claim.consumer, message.claim.isolation) };
@@ -44,10 +56,11 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
             self.next += 1;
         };
 
-        let sharing = Contention::with(self.pool, consumer, |state| state.sharing());
+        let contention = Contention::of(self.pool, consumer);
+        let sharing = contention.sharing();
         let size = if sharing == Sharing::Alone { 1 } else { DB::MAX_GROUP };
         let end = self.plan.group_end(self.next).min(self.next + size).min(self.messages.pending.len());
-        let mut group = Group { sharing, indexes: Vec::new(), claims: Vec::new(), spans: Vec::new() };
+        let mut group = Group::default();
         for index in self.next..end {
             let Some(message) = &self.messages.pending[index] else { continue };
             if message.stop.is_some() || message.claim.isolation != isolation {
@@ -58,23 +71,21 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
             group.claims.push(if self.has_waited { claim.wait(Duration::ZERO) } else { claim });
             group.spans.push(message.span.clone());
         }
-        if group.indexes.len() == 1 {
-            group.sharing = Sharing::Alone;
+        if group.indexes != self.repeated {
+            self.repeats = 0;
         }
-        Some(group)
+        let run = GroupRun::new(consumer, sharing, group.indexes.len(), contention);
+        Some((group, run))
     }
 
     /// Records a group that committed or had nothing new. `values` holds what the handler returned, in order.
     pub(super) fn group_succeeded(
         &mut self,
         group: &Group,
-        run: &GroupRun,
         delivery: &Delivery<'_>,
         values: Vec<T>,
         codec: Option<&Codec<T>>,
     ) {
-        self.conflicts = 0;
-        run.record_contention(self.pool, self.conflicts);
         self.plan.record_success(group.indexes.len());
         for (offset, value) in delivery.new_messages().zip(values) {
             self.messages.record(group.indexes[offset], Ok(Outcome::Processed(value)));
@@ -98,17 +109,25 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
         let ending = run.ending::<DB>(delivery, own_error);
         self.has_waited |= matches!(own_error.and_then(|error| Error::find(error)), Some(Error::InProgress { .. }));
         self.messages.must_be_returned |= matches!(ending, Ending::EndedEarly { .. } | Ending::CommittedEarly);
-        self.conflicts = if ending == Ending::Conflict { self.conflicts + 1 } else { 0 };
-        run.record_contention(self.pool, self.conflicts);
 
-        match (next_step(run.sharing, ending, self.conflicts), error) {
-            (Step::Repeat, _) => {}
+        if let Some(index) = self.provisional.take()
+            && let Some(message) = &mut self.messages.pending[index]
+        {
+            message.stop = None;
+        }
+        match (next_step(run.sharing, ending, self.repeats), error) {
+            (Step::Repeat, _) => {
+                self.repeated.clone_from(&group.indexes);
+                self.repeats += 1;
+                run.restrict_sharing(self.repeats);
+            }
             (Step::Split, _) => self.plan.split(&group.indexes, run.suspect(delivery)),
             (Step::Abort, DeliveryError::Library(error)) => self.messages.abort(error),
             (Step::Abort, DeliveryError::Handler(_)) => unreachable!("only the library's own error shows an outage"),
-            (Step::Report, error) => {
+            (step @ (Step::Report | Step::ReportProvisionally), error) => {
                 let offset = run.started.last().copied().unwrap_or(0);
                 self.plan.split(&group.indexes, Some(offset));
+                self.provisional = (step == Step::ReportProvisionally).then_some(group.indexes[offset]);
                 if let Some(message) = &mut self.messages.pending[group.indexes[offset]] {
                     message.stop = Some(error.into_inner());
                 }

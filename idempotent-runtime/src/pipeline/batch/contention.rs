@@ -4,6 +4,7 @@
 //! that has happened, a consumer's batches take turns for a while. If turns would be too slow, its messages run alone.
 //! Every process finds this out by itself, and the turns are kept by a lock in the database.
 
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use sqlx::Pool;
@@ -17,10 +18,10 @@ pub(super) const SAVING_PER_MESSAGE: Duration = Duration::from_millis(3);
 /// A restriction lasts this many times as long as the attempt that caused it, so that trying again costs about 2%.
 const RESTRICTION_FACTOR: u32 = 50;
 const MIN_RESTRICTION: Duration = Duration::from_secs(1);
-const MAX_RESTRICTION: Duration = Duration::from_secs(10);
+const MAX_RESTRICTION: Duration = Duration::from_secs(30);
 
 /// How messages use transactions, from the least to the most restricted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sharing {
     Concurrent,
     /// Shared, under the batch lock.
@@ -29,45 +30,54 @@ pub(crate) enum Sharing {
 }
 
 /// The recent contention of one consumer on one pool.
-pub(crate) struct Contention {
+#[derive(Clone)]
+pub(crate) struct Contention(Arc<Mutex<State>>);
+
+struct State {
     /// The fastest successful run of the handler, which shows how long it takes when nothing blocks it.
-    fastest: Duration,
+    fastest: Option<Duration>,
     in_turns_until: Instant,
     alone_until: Instant,
 }
 
 impl Contention {
-    /// Reads or changes the state of a consumer.
-    pub(crate) fn with<DB: sqlx::Database, T>(
-        pool: &Pool<DB>,
-        consumer: &'static str,
-        access: impl FnOnce(&mut Self) -> T,
-    ) -> T {
+    pub(crate) fn of<DB: sqlx::Database>(pool: &Pool<DB>, consumer: &'static str) -> Self {
         let now = Instant::now();
-        let unrestricted = Self { fastest: Duration::MAX, in_turns_until: now, alone_until: now };
-        with_state(pool, |state| access(state.contention.entry(consumer).or_insert(unrestricted)))
+        let unrestricted =
+            || Self(Arc::new(Mutex::new(State { fastest: None, in_turns_until: now, alone_until: now })));
+        with_state(pool, |state| state.contention.entry(consumer).or_insert_with(unrestricted).clone())
     }
 
+    /// Returns what the consumer's messages may do now.
     pub(crate) fn sharing(&self) -> Sharing {
-        let now = Instant::now();
-        if now >= self.in_turns_until {
+        let (state, now) = (self.state(), Instant::now());
+        if now >= state.in_turns_until {
             Sharing::Concurrent
-        } else if now >= self.alone_until && self.fastest < SAVING_PER_MESSAGE {
+        } else if now >= state.alone_until && state.fastest.unwrap_or_default() < SAVING_PER_MESSAGE {
             Sharing::InTurns
         } else {
             Sharing::Alone
         }
     }
 
-    /// Records an attempt that took `elapsed`, and restricts later ones to at least `needed`.
-    pub(super) fn record(&mut self, fastest: Duration, elapsed: Duration, needed: Sharing) {
-        self.fastest = self.fastest.min(fastest);
-        let until = Instant::now() + (elapsed * RESTRICTION_FACTOR).clamp(MIN_RESTRICTION, MAX_RESTRICTION);
-        if needed >= Sharing::InTurns {
-            self.in_turns_until = self.in_turns_until.max(until);
+    pub(super) fn record_handler_time(&self, time: Duration) {
+        let mut state = self.state();
+        state.fastest = Some(state.fastest.map_or(time, |fastest| fastest.min(time)));
+    }
+
+    /// Restricts later groups, because a group of `messages` met contention after `elapsed`.
+    pub(super) fn restrict(&self, sharing: Sharing, messages: u32, elapsed: Duration) {
+        let mut state = self.state();
+        // Even if this group gave up early, the one that won blocks others for its whole length.
+        let cost = elapsed.max(state.fastest.unwrap_or_default() * messages);
+        let until = Instant::now() + (cost * RESTRICTION_FACTOR).clamp(MIN_RESTRICTION, MAX_RESTRICTION);
+        state.in_turns_until = state.in_turns_until.max(until);
+        if sharing == Sharing::Alone {
+            state.alone_until = state.alone_until.max(until);
         }
-        if needed == Sharing::Alone {
-            self.alone_until = self.alone_until.max(until);
-        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -2,8 +2,12 @@
 
 use super::contention::Sharing;
 
-/// How many conflicts in a row a batch tolerates before it stops sharing. A message alone gets as many more.
+/// How many conflicts in a row a batch tolerates before it stops sharing.
 pub(super) const MAX_CONFLICTS: u32 = 3;
+
+/// How often messages are repeated. InnoDB resolves a deadlock against the smaller transaction, so a message that runs
+/// alone loses to every other worker's batch.
+const MAX_REPEATS: u32 = 5;
 
 /// How the transaction of a failed group ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,6 +16,10 @@ pub(crate) enum Ending {
     RolledBack,
     /// It left nothing behind, and other transactions were the cause.
     Conflict,
+    /// A statement failed in a slow handler. On PostgreSQL, nothing more shows of a deadlock with another batch.
+    AbortedAfterWait,
+    /// It left nothing behind. The last handler returned `Ok` after its nested `begin()` was cancelled or failed.
+    Undone,
     /// It was rolled back under the handler. The last `exposed` messages that ran may have written without it.
     EndedEarly { exposed: usize },
     /// A handler committed it, and with it the claims of the whole group.
@@ -29,6 +37,8 @@ pub(crate) enum Step {
     Split,
     /// The error is the result of the last message that ran. Run the others again.
     Report,
+    /// The same, but the result is withdrawn if the earlier messages then fail, since they may have caused it.
+    ReportProvisionally,
     /// Give [`BatchInterrupted`](crate::Error::BatchInterrupted) to this many messages, the last that ran.
     FailExposed(usize),
     /// Tell every claimed message that a redelivery would be skipped.
@@ -37,15 +47,16 @@ pub(crate) enum Step {
     Abort,
 }
 
-/// `conflicts` counts the groups in a row that have ended in a conflict, including this one.
-pub(crate) fn next_step(sharing: Sharing, ending: Ending, conflicts: u32) -> Step {
+/// `repeats` says how often these messages have been repeated already.
+pub(crate) fn next_step(sharing: Sharing, ending: Ending, repeats: u32) -> Step {
     match (ending, sharing) {
         (Ending::Outage, _) => Step::Abort,
         (Ending::CommittedEarly, _) => Step::FailClaimed,
         (Ending::EndedEarly { exposed }, _) if exposed > 1 => Step::FailExposed(exposed),
-        // InnoDB resolves a deadlock against the smaller transaction, so a message alone loses to any other batch.
-        (Ending::Conflict, _) if conflicts < 2 * MAX_CONFLICTS => Step::Repeat,
+        (Ending::Undone, _) => Step::ReportProvisionally,
+        (Ending::Conflict, _) if repeats < MAX_REPEATS => Step::Repeat,
+        (Ending::AbortedAfterWait, _) if repeats == 0 => Step::Repeat,
         (Ending::EndedEarly { .. }, _) | (_, Sharing::Alone) => Step::Report,
-        (Ending::RolledBack | Ending::Conflict, _) => Step::Split,
+        _ => Step::Split,
     }
 }

@@ -9,11 +9,18 @@ fn only_an_error_from_running_alone_is_a_result() {
 }
 
 #[test]
+fn an_undone_message_is_blamed_only_if_its_predecessors_succeed() {
+    assert_eq!(next_step(Concurrent, Ending::Undone, 0), Step::ReportProvisionally);
+}
+
+#[test]
 fn conflicts_are_repeated_a_limited_number_of_times() {
     for (sharing, last_resort) in [(Concurrent, Step::Split), (InTurns, Step::Split), (Alone, Step::Report)] {
         assert_eq!(next_step(sharing, Ending::Conflict, 1), Step::Repeat);
-        assert_eq!(next_step(sharing, Ending::Conflict, 6), last_resort);
+        assert_eq!(next_step(sharing, Ending::Conflict, 5), last_resort);
     }
+    assert_eq!(next_step(Alone, Ending::AbortedAfterWait, 0), Step::Repeat);
+    assert_eq!(next_step(Alone, Ending::AbortedAfterWait, 1), Step::Report);
 }
 
 #[test]

@@ -1,15 +1,14 @@
 //! Keeps the messages of a group apart, and records what happened to their transaction.
 
-use std::time::Duration;
-
+use sqlx::Connection as _;
 use sqlx::error::ErrorKind;
-use sqlx::{Connection as _, Pool};
+use sqlx_core::transaction::TransactionManager as _;
 use tokio::time::Instant;
 
 use super::contention::{Contention, SAVING_PER_MESSAGE, Sharing};
 use super::recovery::{Ending, MAX_CONFLICTS};
 use crate::error::Error;
-use crate::pipeline::delivery::Delivery;
+use crate::pipeline::delivery::{Delivery, Loss};
 use crate::store::batch::{BatchLock, BatchStore, Boundaries, CONTENTION_THRESHOLD};
 use crate::store::errors::ErrorClass;
 use crate::store::interface::{Verdict, expect_reply};
@@ -19,56 +18,67 @@ use crate::store::timeout::{MAX_LOCK_WAIT, with_timeout};
 pub(crate) struct GroupRun {
     consumer: &'static str,
     pub(crate) sharing: Sharing,
+    messages: u32,
+    contention: Contention,
     boundaries: Boundaries,
-    /// Whether the database could not prepare the transaction for sharing, or the batch lock stayed busy.
-    is_refused: bool,
+    obstacle: Option<Obstacle>,
     /// The offsets in the group of the messages that the handler was called for.
     pub(crate) started: Vec<usize>,
     /// How many of those are known to have written nothing outside the transaction.
     contained: usize,
     /// Whether sqlx rolled the transaction back under a handler.
     was_ended_by_sqlx: bool,
+    /// Whether sqlx rolled back only the spare level, under a handler that then returned `Ok`.
+    was_undone: bool,
     /// The offset of the message at which the pass stopped.
     suspect: Option<usize>,
     start: Instant,
-    fastest: Duration,
-    is_blocked: bool,
+}
+
+/// A reason to stop sharing a transaction that is no message's fault.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Obstacle {
+    /// The database could not prepare the transaction, or the batch lock stayed busy.
+    Refused,
+    /// A handler was slow. Even if it succeeded, it may have caught a lock timeout that it would not have got alone.
+    Blocked,
+    /// Other workers have stopped sharing, and this group's locks would hold them all up.
+    InTheWay,
 }
 
 impl GroupRun {
-    pub(crate) fn new(consumer: &'static str, sharing: Sharing) -> Self {
+    pub(crate) fn new(consumer: &'static str, sharing: Sharing, messages: usize, contention: Contention) -> Self {
         Self {
             consumer,
-            sharing,
+            sharing: if messages == 1 { Sharing::Alone } else { sharing },
+            messages: u32::try_from(messages).unwrap_or(u32::MAX),
+            contention,
             boundaries: Boundaries::default(),
-            is_refused: false,
+            obstacle: None,
             started: Vec::new(),
             contained: 0,
             was_ended_by_sqlx: false,
+            was_undone: false,
             suspect: None,
             start: Instant::now(),
-            fastest: Duration::MAX,
-            is_blocked: false,
         }
     }
 
-    /// Prepares the transaction for `messages` messages.
-    pub(crate) async fn open<DB: BatchStore>(
-        &mut self,
-        connection: &mut DB::Connection,
-        messages: usize,
-    ) -> sqlx::Result<()> {
-        let saving = SAVING_PER_MESSAGE * u32::try_from(messages).unwrap_or(u32::MAX);
-        let wait = (CONTENTION_THRESHOLD + saving).min(MAX_LOCK_WAIT);
+    /// Prepares the transaction for the group.
+    pub(crate) async fn open<DB: BatchStore>(&mut self, connection: &mut DB::Connection) -> sqlx::Result<()> {
+        let wait = (CONTENTION_THRESHOLD + SAVING_PER_MESSAGE * self.messages).min(MAX_LOCK_WAIT);
         let lock = match self.sharing {
             Sharing::Alone => return Ok(()),
             Sharing::InTurns => Some(BatchLock { consumer: self.consumer, wait }),
             Sharing::Concurrent => None,
         };
         let Ok(Some(boundaries)) = with_timeout(DB::share(connection, lock)).await else {
-            self.is_refused = true;
+            self.obstacle = Some(Obstacle::Refused);
             return Err(self.lost());
         };
+        if boundaries.needs_spare_level {
+            with_timeout(DB::TransactionManager::begin(connection, None)).await?;
+        }
         self.boundaries = boundaries;
         Ok(())
     }
@@ -84,17 +94,16 @@ impl GroupRun {
         self.started.push(offset);
         self.was_ended_by_sqlx = !connection.is_in_transaction();
         if verdict == Verdict::Commit {
-            self.fastest = self.fastest.min(start.elapsed());
+            self.contention.record_handler_time(start.elapsed());
         }
-        if self.sharing == Sharing::Alone {
-            return Ok(());
+        let is_alone = self.sharing == Sharing::Alone;
+        let is_intact = is_alone || with_timeout(self.check::<DB>(connection, verdict)).await.is_ok();
+        if DB::HAS_ROW_LOCKS && start.elapsed() >= CONTENTION_THRESHOLD {
+            self.obstacle = Some(Obstacle::Blocked);
+        } else if !is_alone && self.contention.sharing() == Sharing::Alone {
+            self.obstacle = Some(Obstacle::InTheWay);
         }
-
-        let is_intact = with_timeout(self.check::<DB>(connection, verdict)).await.is_ok();
-        self.is_blocked |= start.elapsed() >= CONTENTION_THRESHOLD;
-        // The handler may have caught a lock timeout that it would not have got alone.
-        let is_doubtful = self.is_blocked && DB::LIMITS_LOCK_WAITS;
-        if is_intact && !is_doubtful && verdict == Verdict::Commit {
+        if is_alone || (is_intact && self.obstacle.is_none() && verdict == Verdict::Commit) {
             return Ok(());
         }
         self.suspect = Some(offset);
@@ -102,15 +111,14 @@ impl GroupRun {
     }
 
     async fn check<DB: BatchStore>(&mut self, connection: &mut DB::Connection, verdict: Verdict) -> sqlx::Result<()> {
-        let has_unsent_rollback = connection.should_flush();
         // The error of a statement that this handler abandoned would otherwise reach the next one.
         let pending = connection.flush().await;
         if self.was_ended_by_sqlx {
-            let had_ended_before = pending.is_err_and(|error| DB::classify(&error) == ErrorClass::NoTransaction);
-            if !had_ended_before {
-                let stopped_at_once = has_unsent_rollback && verdict == Verdict::RollBack;
-                self.contained = if stopped_at_once { self.started.len() } else { self.started.len() - 1 };
-            }
+            self.contained = self.started.len() - 1;
+            return Err(self.lost());
+        }
+        if self.boundaries.needs_spare_level && !has_spare_level::<DB>(connection) {
+            self.was_undone = verdict == Verdict::Commit;
             return Err(self.lost());
         }
         pending?;
@@ -123,16 +131,24 @@ impl GroupRun {
         Ok(())
     }
 
-    /// Releases the batch lock. Before a commit, it also checks that replies still match their requests: after a handler
-    /// has cancelled a ping or a `COPY`, the later ones have read the wrong rows.
+    /// Undoes [`open`](Self::open), and fails if the transaction must not commit.
     pub(crate) async fn close<DB: BatchStore>(&self, connection: &mut DB::Connection) -> sqlx::Result<()> {
+        // After a handler has cancelled a ping or a `COPY`, replies no longer match their requests, and the later
+        // handlers have read the wrong rows. The commit's own marker would show that too late.
         const MARKER: &str = "73190465";
-        let sql = match self.boundaries.unlock {
-            Some(unlock) => format!("{unlock}; SELECT {MARKER}"),
-            None if self.sharing == Sharing::Alone || self.suspect.is_some() => return Ok(()),
-            None => format!("SELECT {MARKER}"),
-        };
-        expect_reply(&with_timeout(DB::execute(connection, &sql)).await?, MARKER)
+
+        let mut result = Ok(());
+        if self.boundaries.after_all.is_some() || (self.sharing != Sharing::Alone && self.suspect.is_none()) {
+            let sql = format!("SELECT {MARKER}; {}", self.boundaries.after_all.as_deref().unwrap_or_default());
+            result = with_timeout(DB::execute(connection, &sql)).await.and_then(|reply| expect_reply(&reply, MARKER));
+        }
+        if self.boundaries.needs_spare_level && has_spare_level::<DB>(connection) {
+            if result.is_ok() && self.suspect.is_none() {
+                return with_timeout(DB::TransactionManager::commit(connection)).await;
+            }
+            with_timeout(DB::TransactionManager::rollback(connection)).await?;
+        }
+        result
     }
 
     /// Works out how a failed group ended. `error` is `None` if the pass stopped and the rollback found nothing worse.
@@ -143,13 +159,20 @@ impl GroupRun {
             _ if self.started.is_empty() && error.is_some_and(is_outage::<DB>) => return Ending::Outage,
             _ => {}
         }
+        let has_ended_early = delivery.loss == Some(Loss::Ended);
         let exposed = self.started.len() - self.contained;
-        if self.was_ended_by_sqlx || (delivery.has_ended_early && DB::AUTOCOMMITS_AFTER_END) {
+        if self.was_ended_by_sqlx || (has_ended_early && DB::AUTOCOMMITS_AFTER_END) {
             return if exposed == 0 { Ending::RolledBack } else { Ending::EndedEarly { exposed } };
         }
+        if self.was_undone {
+            return Ending::Undone;
+        }
         // Where nothing autocommits, an early end is how the database resolves a deadlock.
-        if delivery.has_ended_early || self.is_blocked || self.is_refused {
-            Ending::Conflict
+        if has_ended_early || (self.obstacle.is_some() && self.sharing != Sharing::Alone) {
+            return Ending::Conflict;
+        }
+        if self.obstacle.is_some() && delivery.loss == Some(Loss::Aborted) {
+            Ending::AbortedAfterWait
         } else {
             Ending::RolledBack
         }
@@ -160,24 +183,24 @@ impl GroupRun {
         self.suspect.or(delivery.rejected)
     }
 
-    /// Restricts the consumer's next groups. `conflicts` counts the groups in a row that have ended in a conflict.
-    pub(crate) fn record_contention<DB: BatchStore>(&self, pool: &Pool<DB>, conflicts: u32) {
-        let needed = if self.is_refused || conflicts >= MAX_CONFLICTS {
-            Sharing::Alone
-        } else if self.is_blocked || conflicts > 0 {
-            Sharing::InTurns
-        } else {
-            Sharing::Concurrent
-        };
-        if needed != Sharing::Concurrent {
-            tracing::debug!(consumer = self.consumer, sharing = ?needed, "restricting shared transactions");
+    /// Restricts the consumer's next groups, after `conflicts` groups in a row have ended in a conflict.
+    pub(crate) fn restrict_sharing(&self, conflicts: u32) {
+        if self.sharing == Sharing::Alone || self.obstacle == Some(Obstacle::InTheWay) {
+            return;
         }
-        Contention::with(pool, self.consumer, |state| state.record(self.fastest, self.start.elapsed(), needed));
+        let is_refused = self.obstacle == Some(Obstacle::Refused);
+        let sharing = if is_refused || conflicts >= MAX_CONFLICTS { Sharing::Alone } else { Sharing::InTurns };
+        tracing::debug!(consumer = self.consumer, ?sharing, "restricting shared transactions");
+        self.contention.restrict(sharing, self.messages, self.start.elapsed());
     }
 
     fn lost(&self) -> sqlx::Error {
         Error::TransactionLost { consumer: self.consumer, claim_kept: false }.into()
     }
+}
+
+fn has_spare_level<DB: BatchStore>(connection: &DB::Connection) -> bool {
+    DB::TransactionManager::get_transaction_depth(connection) > 1
 }
 
 /// Returns whether an error from claiming would be the same for any message.

@@ -1,4 +1,4 @@
-//! Shared transactions on MySQL and MariaDB. InnoDB reports a deadlock at once, so lock waits need no limit.
+//! Shared transactions on MySQL and MariaDB.
 
 use sqlx::{MySql, MySqlConnection};
 
@@ -7,21 +7,34 @@ use crate::options::Isolation;
 use crate::store::batch::{BatchLock, BatchStore, Boundaries};
 use crate::store::interface::{BeginOptions, Server, Store as _};
 
+/// InnoDB reports a deadlock at once. The limit is for plain reads, which wait for locks only under `SERIALIZABLE`.
+const LIMIT_WAIT: &str = "SET @idempotent_batch_wait = @@innodb_lock_wait_timeout, innodb_lock_wait_timeout = 1";
+const RESTORE_WAIT: &str = "SET innodb_lock_wait_timeout = @idempotent_batch_wait";
+
 impl BatchStore for MySql {
     const AUTOCOMMITS_AFTER_END: bool = false;
 
     async fn share(connection: &mut MySqlConnection, lock: Option<BatchLock>) -> sqlx::Result<Option<Boundaries>> {
-        let Some(BatchLock { consumer, wait }) = lock else { return Ok(Some(Boundaries::default())) };
-        // Lock names are global to the server, and at most 64 characters long. MySQL waits in whole seconds.
-        let sql = format!(
-            "SET @idempotent_lock = concat('idempotent_', crc32(database()), '_', crc32({}));
-            SELECT get_lock(@idempotent_lock, if(version() LIKE '%MariaDB%', {seconds}, ceil({seconds})))",
-            literal(consumer),
-            seconds = wait.as_secs_f64(),
-        );
-        let is_locked = Self::execute(connection, &sql).await? == "1";
-        Ok(is_locked.then_some(Boundaries { after_each: None, unlock: Some("DO release_lock(@idempotent_lock)") }))
+        let mut after_all = RESTORE_WAIT.to_owned();
+        if let Some(lock) = lock {
+            if !acquire(connection, lock).await? {
+                return Ok(None);
+            }
+            after_all += "; DO release_lock(@idempotent_lock)";
+        }
+        Self::execute(connection, LIMIT_WAIT).await?;
+        Ok(Some(Boundaries { after_all: Some(after_all), ..Boundaries::default() }))
     }
+}
+
+/// Lock names are global to the server, and at most 64 characters long. MySQL waits in whole seconds.
+async fn acquire(connection: &mut MySqlConnection, BatchLock { consumer, wait }: BatchLock) -> sqlx::Result<bool> {
+    let (consumer, seconds) = (literal(consumer), wait.as_secs_f64());
+    let sql = format!(
+        "SET @idempotent_lock = concat('idempotent_', crc32(database()), '_', crc32({consumer}));
+        SELECT get_lock(@idempotent_lock, if(version() LIKE '%MariaDB%', {seconds}, ceil({seconds})))"
+    );
+    Ok(MySql::execute(connection, &sql).await? == "1")
 }
 
 /// Returns the isolation level for a shared transaction.

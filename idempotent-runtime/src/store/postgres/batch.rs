@@ -18,15 +18,17 @@ const PREPARE: &str = "
     FROM pg_constraint WHERE condeferrable";
 
 impl BatchStore for Postgres {
-    const LIMITS_LOCK_WAITS: bool = true;
-
     async fn share(connection: &mut PgConnection, lock: Option<BatchLock>) -> sqlx::Result<Option<Boundaries>> {
         if let Some(BatchLock { consumer, wait }) = lock {
             sqlx::query(LOCK).bind(wait.as_millis().to_string()).bind(consumer).execute(&mut *connection).await?;
         }
         let query = sqlx::query_as(PREPARE).bind(CONTENTION_THRESHOLD.as_millis().to_string());
         let (can_defer, immediate): (bool, Option<String>) = query.fetch_one(connection).await?;
-        Ok(Some(Boundaries { after_each: can_defer.then(|| check_constraints(immediate)), unlock: None }))
+        Ok(Some(Boundaries {
+            after_each: can_defer.then(|| check_constraints(immediate)),
+            after_all: None,
+            needs_spare_level: true,
+        }))
     }
 }
 

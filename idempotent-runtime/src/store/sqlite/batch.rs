@@ -11,12 +11,13 @@ const HAS_DEFERRED_FOREIGN_KEY: &str = "
 impl BatchStore for Sqlite {
     // Each commit writes every index page that it touched, so with random keys many commits cost much more than one.
     const MAX_GROUP: usize = 100_000;
+    const HAS_ROW_LOCKS: bool = false;
 
     async fn share(connection: &mut SqliteConnection, _lock: Option<BatchLock>) -> sqlx::Result<Option<Boundaries>> {
         // Only a commit checks a deferred foreign key, so a later message could hide an earlier one's violation.
         if sqlx::query_scalar(HAS_DEFERRED_FOREIGN_KEY).fetch_one(connection).await? {
             return Ok(None);
         }
-        Ok(Some(Boundaries { after_each: Some(Self::CHECK_SENTINEL.to_owned()), unlock: None }))
+        Ok(Some(Boundaries { after_each: Some(Self::CHECK_SENTINEL.to_owned()), ..Boundaries::default() }))
     }
 }

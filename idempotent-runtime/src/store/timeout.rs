@@ -3,6 +3,8 @@
 use std::io;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+
 /// How long an operation is retried after conflicts, or on connections that died in the pool.
 pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -20,9 +22,10 @@ pub(crate) const CLEANUP_TIMEOUT: Duration = Duration::from_secs(6);
 const REPLY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Fails with an I/O error after [`REPLY_TIMEOUT`], so that a silently dead connection cannot block its caller forever.
-pub(crate) async fn with_timeout<T>(request: impl Future<Output = sqlx::Result<T>>) -> sqlx::Result<T> {
-    match tokio::time::timeout(REPLY_TIMEOUT, request).await {
-        Ok(reply) => reply,
-        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the database did not reply within a minute").into()),
-    }
+///
+/// As an `async fn` it would hold `request` twice, and copying futures is a large part of a delivery's instructions.
+pub(crate) fn with_timeout<T>(request: impl Future<Output = sqlx::Result<T>>) -> impl Future<Output = sqlx::Result<T>> {
+    let timed_out =
+        |_| Err(io::Error::new(io::ErrorKind::TimedOut, "the database did not reply within a minute").into());
+    tokio::time::timeout(REPLY_TIMEOUT, request).map(move |reply| reply.unwrap_or_else(timed_out))
 }

@@ -63,6 +63,8 @@ pub struct Registration {
     pub handler: Handler,
     /// Returns the path of a type declared inside the function, which reveals the function's own path.
     pub marker_path: fn() -> &'static str,
+    /// The name of the package that defines it.
+    pub package: Option<&'static str>,
     /// The line of the attribute.
     pub line: u32,
     /// Distinguishes handlers that one `macro_rules!` call generates with the same path and line.
@@ -70,9 +72,19 @@ pub struct Registration {
 }
 
 impl Registration {
+    fn function_path(&self) -> &'static str {
+        (self.marker_path)().trim_end_matches("::Marker").trim_end_matches("::{{closure}}")
+    }
+
     fn location(&self) -> String {
-        let function = (self.marker_path)().trim_end_matches("::Marker").trim_end_matches("::{{closure}}");
-        format!("{function}, line {}", self.line)
+        format!("{}, line {}", self.function_path(), self.line)
+    }
+
+    /// Returns `"{package}."` if the handler has its default name, `"{package}.{function}"`.
+    pub(crate) fn default_prefix(&self) -> Option<&'static str> {
+        let function = self.function_path().rsplit("::").next()?.trim_start_matches("r#");
+        let prefix = self.handler.consumer.strip_suffix(function)?;
+        (prefix.strip_suffix('.')? == self.package?).then_some(prefix)
     }
 }
 
@@ -94,6 +106,7 @@ macro_rules! __register {
         static REGISTRATION: $crate::__private::Registration = $crate::__private::Registration {
             handler: $handler,
             marker_path: ::core::any::type_name::<Marker>,
+            package: ::core::option_env!("CARGO_PKG_NAME"),
             line: ::core::line!(),
             source_hash: $source_hash,
         };
@@ -102,7 +115,7 @@ macro_rules! __register {
 }
 
 /// Returns the registrations, sorted by consumer. A function that is linked into the program twice counts once.
-fn registrations() -> Vec<&'static Registration> {
+pub(crate) fn registrations() -> Vec<&'static Registration> {
     let mut unique = BTreeMap::new();
     for registration in IDEMPOTENT_RUNTIME_CATALOG {
         unique.insert((registration.handler.consumer, registration.location(), registration.source_hash), registration);

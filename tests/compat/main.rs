@@ -31,5 +31,6 @@ mod interruptions;
 mod log;
 mod nanoseconds;
 mod privileges;
+mod renames;
 mod schemas;
 mod sql_files;

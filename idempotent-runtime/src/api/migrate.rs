@@ -5,6 +5,7 @@ use std::time::Duration;
 use sqlx::Pool;
 use tokio::time::{Instant, sleep};
 
+use super::renames::warn_about_renames;
 use crate::database::Database;
 use crate::store::guard::{ConnectionGuard, read};
 use crate::store::schema::tables::{SchemaMismatch, State, Tables, not_migrated};
@@ -18,12 +19,18 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Creates the tables `processed_messages` and `processed_messages_positions`, or upgrades them in place.
 ///
-/// Call it at every startup. Any number of instances may call it at once. If the tables are up to date, it only reads
-/// the catalog, so it blocks no delivery and needs no DDL rights. It also restores a missing index on `expires_at`, and
+/// Call it at every startup. Any number of instances may call it at once. If the tables are up to date, it only reads,
+/// so it blocks no delivery and needs no DDL rights. It also restores a missing index on `expires_at`, and
 /// logs a warning if it cannot.
 ///
 /// It does not touch `_sqlx_migrations`. To manage the tables with your own migrations, copy the SQL files from the
 /// crate's `migrations` folder, as the [guide](crate::guide)'s page on upgrading describes.
+///
+/// # Renamed handlers
+///
+/// `migrate` logs a warning if a handler with a default name has no rows, while its package has rows under a name that no
+/// handler in the program uses. It reads the consumers of all positions, and of the 1,000 claims that expire first and
+/// last, so it can miss a rarely used handler. A test of the [`catalog`](crate::catalog()) catches every rename.
 ///
 /// # PostgreSQL schemas
 ///
@@ -35,7 +42,8 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 ///
 /// A change that waits for a lock backs off so that deliveries can proceed, and is retried for ten minutes. A change
 /// that is running has no time limit. Every 20 seconds, an extra connection checks that the server is still working on
-/// it, so a dead connection causes an error within two minutes.
+/// it, so a dead connection causes an error within two minutes. If the server has no connection to spare for that check,
+/// `migrate` logs a warning and waits for up to an hour without it.
 ///
 /// # Errors
 ///
@@ -96,10 +104,12 @@ async fn migrate_with_retries<DB: Database>(pool: &Pool<DB>, schema: Option<&str
             Err(sqlx::Error::Database(error)) if DB::is_contention(&*error) && start.elapsed() < CONTENTION_TIMEOUT => {
                 tracing::info!(%error, "the migration is waiting for another session");
             }
-            result => return result,
+            result => break result?,
         }
         sleep(start.elapsed().clamp(MIN_RETRY_DELAY, MAX_RETRY_DELAY)).await;
     }
+    warn_about_renames(pool, schema).await;
+    Ok(())
 }
 
 async fn try_migrate<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) -> sqlx::Result<()> {

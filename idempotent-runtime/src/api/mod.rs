@@ -10,6 +10,7 @@ pub(crate) mod migrate;
 pub(crate) mod position;
 pub(crate) mod process;
 pub(crate) mod purge;
+mod renames;
 #[cfg(feature = "replay")]
 pub(crate) mod replay;
 pub(crate) mod report;

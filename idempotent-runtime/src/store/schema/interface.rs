@@ -31,6 +31,23 @@ pub(crate) trait Schema: Store {
     /// Selects the ids of the sessions that are running a statement. `None` if the database has no server.
     const ACTIVE_SESSIONS: Option<&'static str>;
 
+    /// Selects the consumers of the 1,000 claims at each end of the expiry index. No index of the claims begins with
+    /// `consumer`, so a complete list would take a scan.
+    const SAMPLE_CLAIM_CONSUMERS: &'static str = "
+        SELECT consumer FROM (SELECT consumer FROM processed_messages ORDER BY expires_at LIMIT 1000) AS earliest
+        UNION
+        SELECT consumer FROM (SELECT consumer FROM processed_messages ORDER BY expires_at DESC LIMIT 1000) AS latest";
+
+    /// Selects the consumers that have positions, with one probe of the primary key for each.
+    const POSITION_CONSUMERS: &'static str = "
+        WITH RECURSIVE found (name) AS (
+            SELECT min(consumer) FROM processed_messages_positions
+            UNION ALL
+            SELECT (SELECT min(consumer) FROM processed_messages_positions WHERE consumer > name)
+            FROM found WHERE name IS NOT NULL
+        )
+        SELECT name FROM found";
+
     /// Lists the application's tables for `testing::check`. Each row has a name and the SQL that reads that table.
     #[cfg(feature = "testing")]
     const LIST_TABLES: &'static str;

@@ -1,0 +1,55 @@
+//! Warns about handlers that seem to have been renamed, which makes their old messages run again.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use sqlx::Pool;
+use tokio::time::timeout;
+
+use crate::catalog::registrations;
+use crate::database::Database;
+use crate::store::guard::read;
+
+/// A locked table must not hold up the start.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Warns if a handler with a default name has no rows, while its package has rows under a name that no handler uses.
+pub(super) async fn warn_about_renames<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) {
+    let handlers = registrations();
+    if handlers.iter().all(|registration| registration.default_prefix().is_none()) {
+        return;
+    }
+    let mut stored = BTreeSet::new();
+    for sql in [DB::SAMPLE_CLAIM_CONSUMERS, DB::POSITION_CONSUMERS] {
+        match timeout(PROBE_TIMEOUT, consumers(pool, schema.map(str::to_owned), sql.to_owned())).await {
+            Ok(Ok(names)) => stored.extend(names),
+            failure => {
+                tracing::debug!(?failure, "cannot look for renamed handlers");
+                break;
+            }
+        }
+    }
+
+    let is_unused = |name: &&String| handlers.iter().all(|registration| registration.handler.consumer != *name);
+    let unused: Vec<_> = stored.iter().filter(is_unused).collect();
+    for registration in &handlers {
+        let consumer = registration.handler.consumer;
+        let Some(prefix) = registration.default_prefix().filter(|_| !stored.contains(consumer)) else { continue };
+        for old in unused.iter().filter(|name| name.starts_with(prefix)) {
+            tracing::warn!(
+                "found no rows of the handler {consumer:?}, but rows of {old:?}, which no handler in this program uses. \
+                 If the function was renamed, add `consumer = {old:?}` to its attribute, or redelivered messages will run again"
+            );
+        }
+    }
+}
+
+async fn consumers<DB: Database>(pool: &Pool<DB>, schema: Option<String>, sql: String) -> sqlx::Result<Vec<String>> {
+    read(pool, async move |connection| {
+        if let Some(schema) = &schema {
+            DB::use_schema(connection, schema).await?;
+        }
+        Ok(DB::run_script(connection, &sql).await?.concat())
+    })
+    .await
+}

@@ -15,7 +15,10 @@ mod fingerprint;
 pub(crate) mod harness;
 mod join;
 mod keys;
+#[path = "../compat/log.rs"]
+mod log;
 mod migrate;
+mod nesting;
 mod occurred_at;
 mod one_effect;
 mod payloads;

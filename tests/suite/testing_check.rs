@@ -75,3 +75,11 @@ async fn a_dropped_table_is_found() {
     world.run("CREATE TABLE dropped (id int)").await;
     assert_change_is_found(&world, "DROP TABLE dropped", "dropped").await;
 }
+
+#[tokio::test]
+async fn a_pool_that_never_becomes_idle_is_reported() {
+    let world = World::new().await;
+    let _held = world.pool.acquire().await.unwrap();
+    let error = testing::check(&world.pool, async |n: u64| world.deliver(&n.to_string()).await).await.unwrap_err();
+    assert!(error.to_string().contains("did not become idle"), "{error}");
+}

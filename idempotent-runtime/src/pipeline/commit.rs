@@ -88,6 +88,7 @@ impl<DB: Store> Claimed<'_, DB> {
             delivery.loss = Some(Loss::Aborted);
         }
         let inspect = async {
+            let _ = drain(&mut *self.transaction).await;
             DB::execute_checked(&mut self.transaction, DB::RESET_TRANSACTION).await?;
             claim_was_committed::<DB>(&mut self.transaction, delivery, verdict).await
         };
@@ -102,10 +103,19 @@ fn is_transaction_lost<DB: Store>(error: &sqlx::Error) -> bool {
 
 /// Translates the error that follows a failed statement whose error the handler ignored.
 pub(super) fn map_aborted<DB: Store>(error: sqlx::Error, consumer: &'static str) -> sqlx::Error {
-    match DB::classify(&error) {
-        ErrorClass::TransactionAborted => Error::TransactionLost { consumer, claim_kept: false }.into(),
-        _ => error,
+    if is_transaction_lost::<DB>(&error) {
+        Error::TransactionLost { consumer, claim_kept: false }.into()
+    } else {
+        error
     }
+}
+
+/// Reads the replies that a handler left unread, and returns their first error. sqlx would give each error to a later
+/// statement, and not send that statement.
+pub(super) async fn drain(connection: &mut impl Connection) -> sqlx::Result<()> {
+    let first = connection.flush().await;
+    while let Err(sqlx::Error::Database(_)) = connection.flush().await {}
+    first
 }
 
 /// Logs the cause of a lost transaction, if it was sqlx that ended it.

@@ -6,7 +6,7 @@
 use tokio::time::Instant;
 
 use super::claims;
-use super::commit::{claim_was_committed, log_early_end, map_aborted, prepare_commit};
+use super::commit::{claim_was_committed, drain, log_early_end, map_aborted, prepare_commit};
 use super::delivery::Delivery;
 use super::nesting::{Frame, OpenJoin, Witness};
 use super::waiting::back_off;
@@ -149,12 +149,9 @@ async fn release<DB: Store>(connection: &mut DB::Connection, delivery: &Delivery
 
 async fn roll_back<DB: Store>(connection: &mut DB::Connection, delivery: &Delivery<'_>) -> sqlx::Result<()> {
     let sql = format!("ROLLBACK TO SAVEPOINT {0}; RELEASE SAVEPOINT {0}", name(delivery));
-    match execute::<DB>(connection, &sql).await {
-        // If the handler cancelled a statement that then failed, sqlx reports that error here and sends nothing.
-        Err(error @ sqlx::Error::Database(_)) if !DB::is_sentinel_missing(&error) => {
-            execute::<DB>(connection, &sql).await
-        }
-        result => result,
+    match with_timeout(drain(connection)).await {
+        Ok(()) | Err(sqlx::Error::Database(_)) => execute::<DB>(connection, &sql).await,
+        Err(error) => Err(error),
     }
 }
 

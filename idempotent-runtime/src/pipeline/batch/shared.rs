@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use super::contention::{Contention, SAVING_PER_MESSAGE, Sharing};
 use super::recovery::{Ending, MAX_CONFLICTS};
 use crate::error::Error;
+use crate::pipeline::commit::drain;
 use crate::pipeline::delivery::{Delivery, Loss};
 use crate::store::batch::{BatchLock, BatchStore, Boundaries, CONTENTION_THRESHOLD};
 use crate::store::errors::ErrorClass;
@@ -111,8 +112,7 @@ impl GroupRun {
     }
 
     async fn check<DB: BatchStore>(&mut self, connection: &mut DB::Connection, verdict: Verdict) -> sqlx::Result<()> {
-        // The error of a statement that this handler abandoned would otherwise reach the next one.
-        let pending = connection.flush().await;
+        let pending = drain(connection).await;
         if self.was_ended_by_sqlx {
             self.contained = self.started.len() - 1;
             return Err(self.lost());

@@ -30,7 +30,8 @@ pub(crate) struct Cleanup {
 
 impl<DB: Store> ConnectionGuard<DB> {
     pub(crate) async fn acquire(pool: &Pool<DB>) -> sqlx::Result<Self> {
-        Ok(Self { connection: Some(pool.acquire().await?), cleanup: Cleanup::default() })
+        // Boxed, because it is by far the largest part of the futures around it, which are copied when they move.
+        Ok(Self { connection: Some(Box::pin(pool.acquire()).await?), cleanup: Cleanup::default() })
     }
 
     pub(crate) fn connection(&mut self) -> &mut DB::Connection {

@@ -41,7 +41,8 @@ pub(crate) struct BeginOptions<'a> {
     pub(crate) queued_for: Duration,
     /// Whether the handler will run for several messages, one after the other.
     pub(crate) is_shared: bool,
-    /// A claim that the store may insert in the same request. A duplicate then fails with a unique violation.
+    /// The delivery's only claim, which the store may insert at once. After a duplicate the transaction is rolled back, so
+    /// the store may also report that as a unique violation.
     pub(crate) claim: Option<NewClaim<'a>>,
 }
 
@@ -100,7 +101,7 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
 
     fn identify(connection: &mut Self::Connection) -> impl Reply<Server>;
 
-    /// Begins a transaction and creates the sentinel. Also returns [`BeginOptions::claim`] if it inserted that.
+    /// Begins a transaction and creates the sentinel. If it tries [`BeginOptions::claim`], it also returns the result.
     ///
     /// While a setting is changed that a rollback would not restore, `undo` holds the SQL that does.
     fn begin<'c>(

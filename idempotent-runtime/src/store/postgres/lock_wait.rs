@@ -32,10 +32,15 @@ pub(super) async fn fetch_bounded(
     lock_wait: LockWait,
     bind: impl FnOnce(PgQuery) -> PgQuery,
 ) -> sqlx::Result<Vec<PgRow>> {
-    let timeout = lock_wait.limit.max(MIN_LOCK_WAIT).as_micros().div_ceil(1000).to_string();
+    let timeout = lock_timeout(lock_wait);
     if lock_wait.server == Server::Citus {
         return citus::fetch_bounded(connection, bind(sqlx::query(statement).bind(timeout)), lock_wait.limit).await;
     }
     let sql = AssertSqlSafe([statement, UNDER_LOCK_TIMEOUT].concat());
     bind(sqlx::query(sql).bind(timeout)).fetch_all(connection).await
+}
+
+/// Formats a wait as a value for `lock_timeout`.
+pub(super) fn lock_timeout(lock_wait: LockWait) -> String {
+    lock_wait.limit.max(MIN_LOCK_WAIT).as_micros().div_ceil(1000).to_string()
 }

@@ -12,11 +12,11 @@ mod schema;
 mod sql;
 mod values;
 
-use sqlx::postgres::PgConnection;
+use sqlx::postgres::{PgConnection, PgRow};
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, FromRow, PgTransaction, Postgres, Row as _};
 
 use self::bind::{bind_claim, bind_claims, bind_key, bind_positions, query_by_keys};
-use self::lock_wait::fetch_bounded;
+use self::lock_wait::{fetch_bounded, lock_timeout};
 use super::errors::{ErrorClass, ErrorCodes as _};
 use super::interface::{BeginOptions, Inserted, LockWait, RawValue, Scope, Server, Store, Verdict, raw_values};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
@@ -42,7 +42,13 @@ impl Store for Postgres {
             Some(level) => format!("BEGIN ISOLATION LEVEL {}; {DECLARE_SENTINEL}", level.as_sql()),
             None => format!("BEGIN; {DECLARE_SENTINEL}"),
         };
-        Ok((connection.begin_with(AssertSqlSafe(sql)).await?, None))
+        let mut transaction = connection.begin_with(AssertSqlSafe(sql)).await?;
+        let (Some(claim), Server::Standard) = (options.claim, options.lock_wait.server) else {
+            return Ok((transaction, None));
+        };
+        let query = bind_claim(sqlx::query(sql::INSERT_CLAIM).bind(lock_timeout(options.lock_wait)), &claim);
+        let row = query.fetch_optional(&mut *transaction).await?;
+        Ok((transaction, Some(decode_inserted(row.as_slice())?)))
     }
 
     /// sqlx does not know that these end its transaction, and sends ROLLBACK with the pool's next ping. AND CHAIN gives
@@ -86,16 +92,9 @@ impl Store for Postgres {
         claims: &[NewClaim<'_>],
         lock_wait: LockWait,
     ) -> sqlx::Result<Inserted> {
-        let rows = match claims {
-            [claim] => {
-                fetch_bounded(connection, sql::INSERT_CLAIM, lock_wait, |query| bind_claim(query, claim)).await?
-            }
-            _ => fetch_bounded(connection, sql::INSERT_CLAIMS, lock_wait, |query| bind_claims(query, claims)).await?,
-        };
-        let Some(first) = rows.first() else { return Ok(Inserted::default()) };
-        let scope = Scope { role: first.try_get(1)?, search_path: first.try_get(2)? };
-        let tokens = rows.iter().map(|row| row.try_get(0)).collect::<sqlx::Result<_>>()?;
-        Ok(Inserted { tokens, scope: Some(scope) })
+        decode_inserted(
+            &fetch_bounded(connection, sql::INSERT_CLAIMS, lock_wait, |query| bind_claims(query, claims)).await?,
+        )
     }
 
     async fn fetch_duplicates(
@@ -174,4 +173,11 @@ impl Store for Postgres {
     async fn fetch_raw(connection: &mut PgConnection, sql: &str) -> sqlx::Result<Vec<Vec<RawValue>>> {
         sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(connection).await?.iter().map(raw_values::<_, String>).collect()
     }
+}
+
+fn decode_inserted(rows: &[PgRow]) -> sqlx::Result<Inserted> {
+    let Some(first) = rows.first() else { return Ok(Inserted::default()) };
+    let scope = Scope { role: first.try_get(1)?, search_path: first.try_get(2)? };
+    let tokens = rows.iter().map(|row| row.try_get(0)).collect::<sqlx::Result<_>>()?;
+    Ok(Inserted { tokens, scope: Some(scope) })
 }

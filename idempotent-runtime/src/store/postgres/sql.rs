@@ -1,19 +1,22 @@
 //! PostgreSQL's statements for claims and positions.
 //!
-//! Those that can wait for another delivery have the form that `lock_wait::fetch_bounded` needs.
+//! Those that begin with `WITH written` can wait for another delivery, and run through `lock_wait::fetch_bounded`.
 
 use crate::store::rows::Table;
 
-/// Cheaper than [`INSERT_CLAIMS`] with arrays of one element. `greatest` ignores a NULL `occurred_at`.
+/// Inserts a transaction's only claim, and waits at most `$1` for it. `greatest` ignores a NULL `occurred_at`.
+///
+/// It needs no CTE, which would slow every delivery, because it restores `lock_timeout` only if it inserts the row. After
+/// a duplicate, the rollback does that.
 pub(super) const INSERT_CLAIM: &str = "
-    WITH written AS (
-        INSERT INTO processed_messages (consumer, sender, key, token, fingerprint, expires_at)
-        SELECT $2, $3, $4, $5, $6,
-            greatest(clock_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond') + $8 * interval '1 microsecond'
-        ON CONFLICT (consumer, sender, key) DO NOTHING
-        RETURNING token
-    )
-    SELECT token, current_setting('role') AS role, current_setting('search_path') AS search_path FROM written";
+    INSERT INTO processed_messages (consumer, sender, key, token, fingerprint, expires_at)
+    SELECT $2, $3, $4, $5, $6,
+        greatest(clock_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond') + $8 * interval '1 microsecond'
+    WHERE set_config('idempotent.lock_timeout', current_setting('lock_timeout'), true)
+        || set_config('lock_timeout', $1, true) IS NOT NULL
+    ON CONFLICT (consumer, sender, key) DO NOTHING
+    RETURNING token, current_setting('role') AS role, current_setting('search_path') AS search_path,
+        set_config('lock_timeout', current_setting('idempotent.lock_timeout'), true)";
 
 pub(super) const INSERT_CLAIMS: &str = "
     WITH written AS (

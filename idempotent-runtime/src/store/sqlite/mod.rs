@@ -60,7 +60,7 @@ impl Store for Sqlite {
     }
 
     /// Dropping the transaction has queued the rollback. The ping shows that sqlx's worker thread is alive: after it has
-    /// died, an insert returns no row and no error, which looks like a duplicate.
+    /// died, an insert reports no row and no error, which looks like a duplicate.
     async fn end_skipped(connection: &mut SqliteConnection, _: Server, _: Option<NewClaim<'_>>) -> sqlx::Result<bool> {
         connection.ping().await.map(|()| true)
     }
@@ -94,8 +94,16 @@ impl Store for Sqlite {
     ) -> sqlx::Result<Inserted> {
         let mut inserted = Inserted::default();
         for chunk in cacheable_chunks(claims) {
-            let tokens: Vec<i64> = sql::insert_claims(chunk).build_query_scalar().fetch_all(&mut *connection).await?;
-            inserted.tokens.extend(tokens);
+            // RETURNING would build a temporary table for each statement, and the count usually says enough.
+            let count = sql::insert_claims(chunk).build().execute(&mut *connection).await?.rows_affected();
+            if count == chunk.len() as u64 {
+                inserted.tokens.extend(chunk.iter().map(|claim| claim.token));
+            } else if count > 0 {
+                let keys: Vec<_> = chunk.iter().map(|claim| claim.primary_key).collect();
+                let stored = Self::fetch_duplicates(connection, &keys).await?;
+                let is_own = |token: &i64| chunk.iter().any(|claim| claim.token == *token);
+                inserted.tokens.extend(stored.iter().map(|claim| claim.token).filter(is_own));
+            }
         }
         Ok(inserted)
     }

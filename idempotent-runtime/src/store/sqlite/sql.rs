@@ -56,7 +56,7 @@ pub(super) fn insert_claims(claims: &[NewClaim<'_>]) -> QueryBuilder<Sqlite> {
         row.push_bind_unseparated(claim.retention);
         row.push_unseparated(" / 86400e6)");
     });
-    query.push(" ON CONFLICT (consumer, sender, key) DO NOTHING RETURNING token");
+    query.push(" ON CONFLICT (consumer, sender, key) DO NOTHING");
     query
 }
 

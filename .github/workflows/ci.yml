@@ -43,3 +43,4 @@ jobs:
       - uses: actions/checkout@v5
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: cargo check --locked -p idempotent-runtime --all-features
+      - run: ./tests/minimum-versions

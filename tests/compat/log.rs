@@ -29,5 +29,9 @@ pub(crate) fn start() {
 
 /// Returns whether one line contains all of these texts.
 pub(crate) fn has_line(texts: &[&str]) -> bool {
-    LOG.with_borrow(|log| String::from_utf8_lossy(log).lines().any(|line| texts.iter().all(|text| line.contains(text))))
+    text().lines().any(|line| texts.iter().all(|text| line.contains(text)))
+}
+
+pub(crate) fn text() -> String {
+    LOG.with_borrow(|log| String::from_utf8_lossy(log).into_owned())
 }

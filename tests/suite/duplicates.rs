@@ -1,13 +1,12 @@
 //! Duplicates are logged and counted, and no other failure is reported as `Duplicate`.
 
-use std::sync::Arc;
-
 use idempotent_runtime::{Claim, Error, Outcome, deliver, idempotent, migrate, position, purge};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use sqlx::Transaction;
 
 use crate::Db;
 use crate::suite::harness::{World, claim, record};
+use crate::suite::log;
 
 #[idempotent(key = "{id}", sender = "stripe")]
 async fn from_stripe(tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<()> {
@@ -22,10 +21,9 @@ async fn from_tenants(tx: &mut Transaction<'_, Db>, tenant: &str, ids: Vec<u8>) 
 #[tokio::test]
 async fn duplicates_are_logged_and_counted() {
     let world = World::new().await;
-    let (recorder, log) = (DebuggingRecorder::new(), tempfile::NamedTempFile::new().unwrap());
+    let recorder = DebuggingRecorder::new();
     let _counting = metrics::set_default_local_recorder(&recorder);
-    // The subscriber is global because `tracing` caches a call site's interest across threads.
-    tracing_subscriber::fmt().with_ansi(false).with_writer(Arc::new(log.reopen().unwrap())).init();
+    log::start();
     for _ in 0..3 {
         from_stripe(&world.pool, "evt_1").await.unwrap();
     }
@@ -65,7 +63,7 @@ async fn duplicates_are_logged_and_counted() {
             "idempotent_messages_total consumer=tests.from_tenants outcome=processed: 2",
         ]
     );
-    let log = std::fs::read_to_string(log.path()).unwrap();
+    let log = log::text();
     let lines =
         log.lines().filter(|line| line.contains("tests.from_") && line.contains("message skipped")).collect::<Vec<_>>();
     assert_eq!(lines.len(), 4, "{log}");

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use idempotent_runtime::{Disposition, Error};
+use idempotent_runtime::{Disposition, Error, replay};
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _};
 
-use crate::suite::harness::{After, World, deliver_to, drop_after, record};
+use crate::suite::batch::labels;
+use crate::suite::harness::{After, World, claim, deliver_to, drop_after, record};
 
 #[tokio::test]
 async fn handler_that_ends_its_transaction_is_never_processed() {
@@ -95,6 +96,19 @@ async fn nested_transactions_can_be_committed_dropped_or_leaked() {
     }
     assert_eq!(world.number("SELECT count(*) FROM effects WHERE id = 'outer'").await, 3);
     assert_eq!(world.number("SELECT count(*) FROM effects WHERE id = 'dropped'").await, 0);
+}
+
+#[tokio::test]
+async fn ignoring_a_failed_nested_begin_is_reported_as_a_lost_transaction() {
+    let world = World::new().await;
+    let claim = claim("m");
+    let result = replay(&world.pool, &claim, async |tx| -> sqlx::Result<()> {
+        let _ = tx.execute("SELECT * FROM missing").await;
+        let _ = tx.begin().await;
+        Ok(())
+    });
+    let survives = crate::STATEMENTS.contains(&("SELECT * FROM missing", After::Open));
+    assert_eq!(labels(&[result.await]), [if survives { "processed" } else { "TransactionLost" }]);
 }
 
 /// This is what a timeout around a query does.

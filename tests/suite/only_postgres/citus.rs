@@ -48,8 +48,6 @@ async fn tenants_by_worker(world: &World, table: &str, column: &str) -> Vec<(Str
 #[ignore = "needs a Citus cluster: `tests/engines URL`"]
 async fn claim_and_effect_commit_on_one_worker() {
     let world = world_with_credits().await;
-    // The first delivery of a process detects Citus, and involves every worker.
-    credit_tenant(&world.pool, &Credit { tenant: 0, id: 0 }).await.unwrap();
     // Citus records each worker that takes part in a commit, and deletes the records in the background.
     world.run("CREATE TABLE seen AS SELECT gid FROM pg_dist_transaction").await;
     let mut most_participants = 0;

@@ -279,3 +279,16 @@ async fn tombstones_are_skipped_and_offsets_stop_at_an_unfinished_record() {
     setup.wait_for_group_offsets(&[Offset::Offset(5)]).await;
     assert_eq!(setup.counts(consumer.kills()).await, "5 messages, 2 failing, 0 kills, 2 effects");
 }
+
+#[tokio::test]
+async fn every_compression_format_is_read() {
+    let mut setup = Setup::new().await;
+    let mut consumer = setup.start_consumer("1").await;
+    for format in ["gzip", "snappy", "lz4", "zstd"] {
+        setup.producer = config(&setup.cluster).set("compression.type", format).create().unwrap();
+        // The producer only compresses a batch if that makes it smaller.
+        setup.publish(0, &format!("{CREDIT:1000}")).await;
+    }
+    consumer.wait_for(": processed", 4).await;
+    assert_eq!(setup.counts(consumer.kills()).await, "4 messages, 0 failing, 0 kills, 4 effects");
+}

@@ -22,8 +22,8 @@ async fn grant_credit(
     return ::idempotent_runtime::__private::report_single(
         ::idempotent_runtime::__private::process(
                 __pool,
-                ::idempotent_runtime::__private::Delivery::single(__claim),
-                async move |__transaction, _| {
+                ::idempotent_runtime::__private::Call::single(__claim),
+                async move |__transaction, __work| {
                     if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
                         sqlx::Result<i64>,
                     > {

@@ -20,25 +20,24 @@ async fn import<DB: Database>(
                 .claim(&[&event.id], &[], &[], &[])
         },
     );
-    return ::idempotent_runtime::__private::process_each(
-            __pool,
-            __claim,
-            async move |__transaction, __outcomes| {
-                if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
-                    sqlx::Result<usize>,
-                > {
-                    return __result;
-                }
-                let tx: &mut Transaction<'_, DB> = { __transaction };
-                let events = ::idempotent_runtime::__private::new_messages(
-                    events,
-                    __outcomes,
-                );
-                {
-                    insert_all(tx, &events).await?;
-                    Ok(events.len())
-                }
-            },
-        )
-        .await;
+    return ::idempotent_runtime::__private::report_each(
+        ::idempotent_runtime::__private::process(
+                __pool,
+                ::idempotent_runtime::__private::Call::each(__claim),
+                async move |__transaction, __work| {
+                    if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
+                        sqlx::Result<usize>,
+                    > {
+                        return __result;
+                    }
+                    let tx: &mut Transaction<'_, DB> = { __transaction };
+                    let events = __work.select_new(events);
+                    {
+                        insert_all(tx, &events).await?;
+                        Ok(events.len())
+                    }
+                },
+            )
+            .await,
+    );
 }

@@ -21,24 +21,25 @@ async fn record(
             &[],
         )
         .wait(::core::time::Duration::from_millis(2000u64));
-    return ::idempotent_runtime::__private::process_joined_single(
-            tx,
-            __claim,
-            move |__joined, __outcomes| async move {
-                let __transaction = &mut *__joined;
-                let __outcomes = __outcomes.as_slice();
-                let __result = async move {
-                    if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
-                        ApiResult<Receipt>,
-                    > {
-                        return __result;
+    return ::idempotent_runtime::__private::report_single(
+        ::idempotent_runtime::__private::process_joined(
+                tx,
+                ::idempotent_runtime::__private::Call::single(__claim),
+                move |__joined, __work| async move {
+                    let __transaction = &mut *__joined;
+                    let __result = async move {
+                        if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
+                            ApiResult<Receipt>,
+                        > {
+                            return __result;
+                        }
+                        let tx: &mut Transaction<'_, Postgres> = { __transaction };
+                        '_body: { insert(tx, event).await }
                     }
-                    let tx: &mut Transaction<'_, Postgres> = { __transaction };
-                    '_body: { insert(tx, event).await }
-                }
-                    .await;
-                (__joined, __result)
-            },
-        )
-        .await;
+                        .await;
+                    (__joined, __result)
+                },
+            )
+            .await,
+    );
 }

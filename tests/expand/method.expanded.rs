@@ -19,8 +19,8 @@ async fn ship(
     return ::idempotent_runtime::__private::report_single(
         ::idempotent_runtime::__private::process(
                 __pool,
-                ::idempotent_runtime::__private::Delivery::single(__claim),
-                async move |__transaction, _| {
+                ::idempotent_runtime::__private::Call::single(__claim),
+                async move |__transaction, __work| {
                     if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
                         Result<(), ShippingError>,
                     > {

@@ -18,18 +18,20 @@ async fn transfer(
         .claim(&[&cmd.id], &[], &[&cmd.account], &[&cmd.account, &cmd.cents])
         .occurred_at(&cmd.created)
         .number(&cmd.version);
-    return ::idempotent_runtime::replay(
-            __pool,
-            __claim,
-            async move |__transaction| {
-                if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
-                    sqlx::Result<Receipt>,
-                > {
-                    return __result;
-                }
-                let conn: &mut PgConnection = { __transaction };
-                '_body: { cmd.apply(conn).await }
-            },
-        )
-        .await;
+    return ::idempotent_runtime::__private::report_single(
+        ::idempotent_runtime::__private::process(
+                __pool,
+                ::idempotent_runtime::__private::Call::replay(__claim),
+                async move |__transaction, __work| {
+                    if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
+                        sqlx::Result<Receipt>,
+                    > {
+                        return __result;
+                    }
+                    let conn: &mut PgConnection = { __transaction };
+                    '_body: { cmd.apply(conn).await }
+                },
+            )
+            .await,
+    );
 }

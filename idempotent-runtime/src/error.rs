@@ -60,7 +60,7 @@ pub enum Error {
     PredecessorFailed {
         /// The handler's consumer name.
         consumer: &'static str,
-        /// The index of the message that failed.
+        /// The index of the message that failed, in the same batch.
         index: usize,
     },
     /// The transaction ended or was aborted before the handler returned. The handler lost a deadlock, ignored a failed

@@ -20,11 +20,13 @@ pub(super) async fn warn_about_renames<DB: Database>(pool: &Pool<DB>, schema: Op
         return;
     }
     let mut stored = BTreeSet::new();
+    let mut is_complete = true;
     for sql in [DB::SAMPLE_CLAIM_CONSUMERS, DB::POSITION_CONSUMERS] {
         match timeout(PROBE_TIMEOUT, consumers(pool, schema.map(str::to_owned), sql.to_owned())).await {
             Ok(Ok(names)) => stored.extend(names),
             failure => {
                 tracing::debug!(?failure, "cannot look for renamed handlers");
+                is_complete = false;
                 break;
             }
         }
@@ -32,13 +34,15 @@ pub(super) async fn warn_about_renames<DB: Database>(pool: &Pool<DB>, schema: Op
 
     let is_unused = |name: &&String| handlers.iter().all(|registration| registration.handler.consumer != *name);
     let unused: Vec<_> = stored.iter().filter(is_unused).collect();
-    for registration in &handlers {
+    // A handler without a key has only positions.
+    for registration in handlers.iter().filter(|registration| is_complete || !registration.handler.key.is_empty()) {
         let consumer = registration.handler.consumer;
         let Some(prefix) = registration.default_prefix().filter(|_| !stored.contains(consumer)) else { continue };
         for old in unused.iter().filter(|name| name.starts_with(prefix)) {
             tracing::warn!(
-                "found no rows of the handler {consumer:?}, but rows of {old:?}, which no handler in this program uses. \
-                 If the function was renamed, add `consumer = {old:?}` to its attribute, or redelivered messages will run again"
+                "a sample of the tables has no rows of the handler {consumer:?}, but rows of {old:?}, which no handler in \
+                 this program uses. If that was its name, add `consumer = {old:?}` to its attribute, or \
+                 redelivered messages will run again"
             );
         }
     }

@@ -48,7 +48,7 @@ impl<DB: Store> Claimed<'_, DB> {
         };
 
         let Err(error) = with_timeout(DB::execute_checked(&mut self.transaction, sql)).await else {
-            self.cleanup.is_clean = true;
+            self.cleanup.is_clean = !delivery.work.needs_recovery;
             return Ok(());
         };
         if is_transaction_lost::<DB>(&error) {
@@ -64,7 +64,7 @@ impl<DB: Store> Claimed<'_, DB> {
     async fn roll_back(&mut self, delivery: &mut Delivery<'_>) -> sqlx::Result<()> {
         let sql = DB::end_transaction(delivery.server, Verdict::RollBack);
         let Err(error) = with_timeout(DB::execute_checked(&mut self.transaction, sql)).await else {
-            self.cleanup.is_clean = true;
+            self.cleanup.is_clean = !delivery.work.needs_recovery;
             return Ok(());
         };
         if is_transaction_lost::<DB>(&error) && self.inspect_lost(delivery, &error, Verdict::RollBack).await? {

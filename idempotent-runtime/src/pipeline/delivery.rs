@@ -61,6 +61,8 @@ pub struct Work {
     pub(crate) decisions: Vec<Decision>,
     /// The JSON to store for replay, by the index of its message.
     pub(crate) values: BTreeMap<usize, String>,
+    /// Whether the connection may hold a lock or a setting that a rollback leaves in place.
+    pub(crate) needs_recovery: bool,
 }
 
 /// Whether the handler runs for a message, or why not.

@@ -23,7 +23,7 @@ pub(crate) struct Frame {
     /// The address of its connection, which cannot move while the handler borrows it.
     connection: usize,
     parent: Option<Arc<Frame>>,
-    /// The joined deliveries that have not ended, by token. `None` until their handler starts.
+    /// The joined deliveries that have not ended, by token. `None` until it is known which of several messages is new.
     open_joins: Mutex<BTreeMap<i64, Option<Witness>>>,
 }
 

@@ -33,7 +33,7 @@ pub(crate) async fn claim_in_savepoint<DB: Store>(
     let join = OpenJoin::new(&frame, delivery.consumer(), delivery.token);
     let result = claim_with_retries::<DB>(connection, delivery, &join).await;
     if let Ok(true) = result {
-        join.enter(|| witness(delivery));
+        join.enter(|| delivery.new_messages().next().map(|index| witness(delivery, index)));
         delivery.frame = Some(frame);
         delivery.join = Some(join);
     } else {
@@ -53,7 +53,7 @@ async fn claim_with_retries<DB: Store>(
         let Some(server) = with_timeout(DB::create_savepoint(connection, &name(delivery))).await? else {
             return Err(Error::NoTransaction { consumer: delivery.consumer() }.into());
         };
-        join.enter(|| None);
+        join.enter(|| (delivery.claims.len() == 1).then(|| witness(delivery, 0)));
         let limit = wait.saturating_sub(start.elapsed()).min(MAX_LOCK_WAIT);
         let result = try_claim::<DB>(connection, delivery, LockWait { server, limit }).await;
         let ended = match result {
@@ -88,10 +88,9 @@ async fn try_claim<DB: Store>(
     claims::decide::<DB>(connection, delivery, inserted, lock_wait).await
 }
 
-fn witness(delivery: &Delivery<'_>) -> Option<Witness> {
-    let index = delivery.new_messages().next()?;
+fn witness(delivery: &Delivery<'_>, index: usize) -> Witness {
     let token = delivery.claim_row(index).map_or(delivery.token, |row| row.token);
-    Some(Witness { claim: delivery.claims[index].clone(), token })
+    Witness { claim: delivery.claims[index].clone(), token }
 }
 
 /// Releases the savepoint or rolls back to it, after the handler has returned.

@@ -20,11 +20,11 @@ pub(crate) struct BatchLock {
 pub(crate) struct Boundaries {
     /// Follows each message, and fails if the sentinel is missing. With `None`, nothing is sent between messages.
     pub(crate) after_each: Option<String>,
-    /// Restores the settings and releases the batch lock, unless the end of the transaction does.
-    pub(crate) after_all: Option<String>,
-    /// Whether to run the handlers in a nested transaction. If one leaves the transaction aborted, the next one's
-    /// `begin()` fails, and sqlx rolls back one level too many. Without a spare level, its writes would autocommit.
-    pub(crate) needs_spare_level: bool,
+    /// Precedes the commit. It restores the settings.
+    pub(crate) after_all: String,
+    /// How many nested transactions to run the handlers in. If a handler leaves the transaction aborted, the next one's
+    /// `begin()` fails, and sqlx rolls back one level too many. With none to spare, its writes would autocommit.
+    pub(crate) spare_levels: usize,
 }
 
 /// How one database shares a transaction between messages.
@@ -36,7 +36,14 @@ pub(crate) trait BatchStore: Store {
     /// Whether handlers can block each other. If so, [`share`](Self::share) limits their lock waits, to no less than
     /// [`CONTENTION_THRESHOLD`].
     const HAS_ROW_LOCKS: bool = true;
+    /// Releases the batch lock, unless the end of the transaction does.
+    const UNLOCK: Option<&'static str> = None;
+
+    /// Takes the batch lock. Returns `false` or an error if it stays busy.
+    fn lock(_connection: &mut Self::Connection, _lock: BatchLock) -> impl Reply<bool> {
+        async { Ok(true) }
+    }
 
     /// Prepares the open transaction for several messages. Returns `None` or an error if they cannot share it.
-    fn share(connection: &mut Self::Connection, lock: Option<BatchLock>) -> impl Reply<Option<Boundaries>>;
+    fn share(connection: &mut Self::Connection) -> impl Reply<Option<Boundaries>>;
 }

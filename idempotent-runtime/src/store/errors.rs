@@ -15,6 +15,8 @@ pub(crate) enum ErrorClass {
     DatabaseLocked,
     /// A unique index rejected the row.
     UniqueViolation,
+    /// A trigger or a row-level security policy rejected the row.
+    RowRejected,
     /// A table or column does not exist.
     MissingTable,
     /// The statement needs a transaction, and none is open.

@@ -96,7 +96,7 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
     const CHECK_SENTINEL: &'static str = "RELEASE SAVEPOINT idempotent_claim; SAVEPOINT idempotent_claim";
     /// Ends what remains of a lost transaction, so that the next statement sees committed data.
     const RESET_TRANSACTION: &'static str;
-    /// The query that ends each request given to [`execute_checked`](Self::execute_checked).
+    /// A query that selects the row expected by [`execute_checked`](Self::execute_checked).
     const REPLY_MARKER: &'static str = "SELECT 'idempotent_claim'";
 
     fn identify(connection: &mut Self::Connection) -> impl Reply<Server>;

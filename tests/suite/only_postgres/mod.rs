@@ -6,3 +6,4 @@ mod deferred_in_batch;
 mod pgbouncer;
 mod session_settings;
 mod set_local;
+mod shared_transactions;

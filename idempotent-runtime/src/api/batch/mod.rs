@@ -125,6 +125,7 @@ impl<T, F> Pass<'_, T, F> {
         F: AsyncFnOnce(&mut Transaction<'_, DB>, usize) -> Result<T, E> + Clone,
     {
         let Self { group, run, codec, handler } = self;
+        work.needs_recovery = true;
         run.open::<DB>(transaction).await?;
         let mut values = Vec::new();
         for (offset, &index) in group.indexes.iter().enumerate() {
@@ -144,13 +145,13 @@ impl<T, F> Pass<'_, T, F> {
             match result.and_then(|value| ended.map(|()| value).map_err(Stop::from)) {
                 Ok(value) => values.push(value),
                 Err(stop) => {
-                    // If this fails, so does the rollback, and the connection is closed.
-                    let _ = run.close::<DB>(transaction).await;
+                    work.needs_recovery = run.close::<DB>(transaction).await.is_err();
                     return Err(stop);
                 }
             }
         }
         run.close::<DB>(transaction).await?;
+        work.needs_recovery = false;
         Ok(values)
     }
 }

@@ -57,8 +57,7 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
         };
 
         let contention = Contention::of(self.pool, consumer);
-        let sharing = contention.sharing();
-        let size = if sharing == Sharing::Alone { 1 } else { DB::MAX_GROUP };
+        let size = if contention.sharing() == Sharing::Alone { 1 } else { DB::MAX_GROUP };
         let end = self.plan.group_end(self.next).min(self.next + size).min(self.messages.pending.len());
         let mut group = Group::default();
         for index in self.next..end {
@@ -74,7 +73,7 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
         if group.indexes != self.repeated {
             self.repeats = 0;
         }
-        let run = GroupRun::new(consumer, sharing, group.indexes.len(), contention);
+        let run = GroupRun::new(consumer, group.indexes.len(), self.repeats, contention);
         Some((group, run))
     }
 
@@ -119,7 +118,12 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
             (Step::Repeat, _) => {
                 self.repeated.clone_from(&group.indexes);
                 self.repeats += 1;
-                run.restrict_sharing(self.repeats);
+                if run.sharing == Sharing::Alone {
+                    // If it joined a group again, its count would start over.
+                    self.plan.split(&group.indexes, Some(0));
+                } else {
+                    run.restrict_sharing(self.repeats);
+                }
             }
             (Step::Split, _) => self.plan.split(&group.indexes, run.suspect(delivery)),
             (Step::Abort, DeliveryError::Library(error)) => self.messages.abort(error),

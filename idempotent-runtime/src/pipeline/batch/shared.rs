@@ -15,11 +15,12 @@ use crate::store::errors::ErrorClass;
 use crate::store::interface::{Verdict, expect_reply};
 use crate::store::timeout::{MAX_LOCK_WAIT, with_timeout};
 
-/// One pass of the handler over a group. For a message that runs alone, it sends nothing.
+/// One pass of the handler over a group. A message that runs alone gets the transaction of a single delivery.
 pub(crate) struct GroupRun {
     consumer: &'static str,
     pub(crate) sharing: Sharing,
     messages: u32,
+    lock: Option<BatchLock>,
     contention: Contention,
     boundaries: Boundaries,
     obstacle: Option<Obstacle>,
@@ -29,7 +30,7 @@ pub(crate) struct GroupRun {
     contained: usize,
     /// Whether sqlx rolled the transaction back under a handler.
     was_ended_by_sqlx: bool,
-    /// Whether sqlx rolled back only the spare level, under a handler that then returned `Ok`.
+    /// Whether sqlx rolled back only spare levels, under a handler that then returned `Ok`.
     was_undone: bool,
     /// The offset of the message at which the pass stopped.
     suspect: Option<usize>,
@@ -48,11 +49,20 @@ enum Obstacle {
 }
 
 impl GroupRun {
-    pub(crate) fn new(consumer: &'static str, sharing: Sharing, messages: usize, contention: Contention) -> Self {
+    /// `repeats` says how often these messages have been repeated already.
+    pub(crate) fn new(consumer: &'static str, messages: usize, repeats: u32, contention: Contention) -> Self {
+        let messages = u32::try_from(messages).unwrap_or(u32::MAX);
+        let (sharing, wait) = match (messages, contention.sharing()) {
+            // A message that has lost a deadlock waits for a turn, so that it does not lose to the next batch too.
+            (1, _) => (Sharing::Alone, (repeats == 1).then_some(MAX_LOCK_WAIT)),
+            (_, Sharing::Concurrent) => (Sharing::Concurrent, None),
+            _ => (Sharing::InTurns, Some(MAX_LOCK_WAIT.min(CONTENTION_THRESHOLD + SAVING_PER_MESSAGE * messages))),
+        };
         Self {
             consumer,
-            sharing: if messages == 1 { Sharing::Alone } else { sharing },
-            messages: u32::try_from(messages).unwrap_or(u32::MAX),
+            sharing,
+            messages,
+            lock: wait.map(|wait| BatchLock { consumer, wait }),
             contention,
             boundaries: Boundaries::default(),
             obstacle: None,
@@ -67,17 +77,19 @@ impl GroupRun {
 
     /// Prepares the transaction for the group.
     pub(crate) async fn open<DB: BatchStore>(&mut self, connection: &mut DB::Connection) -> sqlx::Result<()> {
-        let wait = (CONTENTION_THRESHOLD + SAVING_PER_MESSAGE * self.messages).min(MAX_LOCK_WAIT);
-        let lock = match self.sharing {
-            Sharing::Alone => return Ok(()),
-            Sharing::InTurns => Some(BatchLock { consumer: self.consumer, wait }),
-            Sharing::Concurrent => None,
+        let prepare = async {
+            if let Some(lock) = self.lock
+                && !DB::lock(connection, lock).await?
+            {
+                return Ok(None);
+            }
+            if self.sharing == Sharing::Alone { Ok(Some(Boundaries::default())) } else { DB::share(connection).await }
         };
-        let Ok(Some(boundaries)) = with_timeout(DB::share(connection, lock)).await else {
+        let Ok(Some(boundaries)) = with_timeout(prepare).await else {
             self.obstacle = Some(Obstacle::Refused);
             return Err(self.lost());
         };
-        if boundaries.needs_spare_level {
+        for _ in 0..boundaries.spare_levels {
             with_timeout(DB::TransactionManager::begin(connection, None)).await?;
         }
         self.boundaries = boundaries;
@@ -117,7 +129,7 @@ impl GroupRun {
             self.contained = self.started.len() - 1;
             return Err(self.lost());
         }
-        if self.boundaries.needs_spare_level && !has_spare_level::<DB>(connection) {
+        if nested_levels::<DB>(connection) < self.boundaries.spare_levels {
             self.was_undone = verdict == Verdict::Commit;
             return Err(self.lost());
         }
@@ -137,16 +149,23 @@ impl GroupRun {
         // handlers have read the wrong rows. The commit's own marker would show that too late.
         const MARKER: &str = "73190465";
 
+        let Boundaries { after_all, spare_levels, .. } = &self.boundaries;
+        let has_stopped = self.suspect.is_some();
         let mut result = Ok(());
-        if self.boundaries.after_all.is_some() || (self.sharing != Sharing::Alone && self.suspect.is_none()) {
-            let sql = format!("SELECT {MARKER}; {}", self.boundaries.after_all.as_deref().unwrap_or_default());
-            result = with_timeout(DB::execute(connection, &sql)).await.and_then(|reply| expect_reply(&reply, MARKER));
+        // A transaction that needs spare levels may be aborted by now. Its rollback does the work of `after_all`.
+        if self.sharing != Sharing::Alone && !(has_stopped && *spare_levels > 0) {
+            let reply = with_timeout(DB::execute(connection, &format!("SELECT {MARKER}; {after_all}"))).await;
+            result = reply.and_then(|reply| expect_reply(&reply, MARKER));
         }
-        if self.boundaries.needs_spare_level && has_spare_level::<DB>(connection) {
-            if result.is_ok() && self.suspect.is_none() {
-                return with_timeout(DB::TransactionManager::commit(connection)).await;
+        if let (Some(_), Some(unlock)) = (self.lock, DB::UNLOCK) {
+            with_timeout(DB::execute(connection, unlock)).await?;
+        }
+        for _ in 0..nested_levels::<DB>(connection).min(*spare_levels) {
+            if result.is_ok() && !has_stopped {
+                with_timeout(DB::TransactionManager::commit(connection)).await?;
+            } else {
+                with_timeout(DB::TransactionManager::rollback(connection)).await?;
             }
-            with_timeout(DB::TransactionManager::rollback(connection)).await?;
         }
         result
     }
@@ -161,14 +180,15 @@ impl GroupRun {
         }
         let has_ended_early = delivery.loss == Some(Loss::Ended);
         let exposed = self.started.len() - self.contained;
-        if self.was_ended_by_sqlx || (has_ended_early && DB::AUTOCOMMITS_AFTER_END) {
+        let ignored_the_end = self.sharing == Sharing::Alone && error.is_some();
+        if self.was_ended_by_sqlx || (has_ended_early && (DB::AUTOCOMMITS_AFTER_END || ignored_the_end)) {
             return if exposed == 0 { Ending::RolledBack } else { Ending::EndedEarly { exposed } };
         }
         if self.was_undone {
             return Ending::Undone;
         }
         // Where nothing autocommits, an early end is how the database resolves a deadlock.
-        if has_ended_early || (self.obstacle.is_some() && self.sharing != Sharing::Alone) {
+        if has_ended_early || (self.obstacle.is_some() && (self.sharing != Sharing::Alone || self.started.is_empty())) {
             return Ending::Conflict;
         }
         if self.obstacle.is_some() && delivery.loss == Some(Loss::Aborted) {
@@ -185,7 +205,7 @@ impl GroupRun {
 
     /// Restricts the consumer's next groups, after `conflicts` groups in a row have ended in a conflict.
     pub(crate) fn restrict_sharing(&self, conflicts: u32) {
-        if self.sharing == Sharing::Alone || self.obstacle == Some(Obstacle::InTheWay) {
+        if self.obstacle == Some(Obstacle::InTheWay) {
             return;
         }
         let is_refused = self.obstacle == Some(Obstacle::Refused);
@@ -199,8 +219,8 @@ impl GroupRun {
     }
 }
 
-fn has_spare_level<DB: BatchStore>(connection: &DB::Connection) -> bool {
-    DB::TransactionManager::get_transaction_depth(connection) > 1
+fn nested_levels<DB: BatchStore>(connection: &DB::Connection) -> usize {
+    DB::TransactionManager::get_transaction_depth(connection).saturating_sub(1)
 }
 
 /// Returns whether an error from claiming would be the same for any message.
@@ -210,5 +230,5 @@ fn is_outage<DB: BatchStore>(error: &sqlx::Error) -> bool {
     }
     // A constraint rejects a particular row, as a foreign key or a missing partition for one sender does.
     let is_constraint = error.as_database_error().is_some_and(|error| error.kind() != ErrorKind::Other);
-    !is_constraint && DB::classify(error) != ErrorClass::Conflict
+    !is_constraint && !matches!(DB::classify(error), ErrorClass::Conflict | ErrorClass::RowRejected)
 }

@@ -13,28 +13,22 @@ const RESTORE_WAIT: &str = "SET innodb_lock_wait_timeout = @idempotent_batch_wai
 
 impl BatchStore for MySql {
     const AUTOCOMMITS_AFTER_END: bool = false;
+    const UNLOCK: Option<&str> = Some("DO release_lock(@idempotent_lock)");
 
-    async fn share(connection: &mut MySqlConnection, lock: Option<BatchLock>) -> sqlx::Result<Option<Boundaries>> {
-        let mut after_all = RESTORE_WAIT.to_owned();
-        if let Some(lock) = lock {
-            if !acquire(connection, lock).await? {
-                return Ok(None);
-            }
-            after_all += "; DO release_lock(@idempotent_lock)";
-        }
-        Self::execute(connection, LIMIT_WAIT).await?;
-        Ok(Some(Boundaries { after_all: Some(after_all), ..Boundaries::default() }))
+    /// Lock names are global to the server, and at most 64 characters long. MySQL waits in whole seconds.
+    async fn lock(connection: &mut MySqlConnection, BatchLock { consumer, wait }: BatchLock) -> sqlx::Result<bool> {
+        let (consumer, seconds) = (literal(consumer), wait.as_secs_f64());
+        let sql = format!(
+            "SET @idempotent_lock = concat('idempotent_', crc32(database()), '_', crc32({consumer}));
+            SELECT get_lock(@idempotent_lock, if(version() LIKE '%MariaDB%', {seconds}, ceil({seconds})))"
+        );
+        Ok(Self::execute(connection, &sql).await? == "1")
     }
-}
 
-/// Lock names are global to the server, and at most 64 characters long. MySQL waits in whole seconds.
-async fn acquire(connection: &mut MySqlConnection, BatchLock { consumer, wait }: BatchLock) -> sqlx::Result<bool> {
-    let (consumer, seconds) = (literal(consumer), wait.as_secs_f64());
-    let sql = format!(
-        "SET @idempotent_lock = concat('idempotent_', crc32(database()), '_', crc32({consumer}));
-        SELECT get_lock(@idempotent_lock, if(version() LIKE '%MariaDB%', {seconds}, ceil({seconds})))"
-    );
-    Ok(MySql::execute(connection, &sql).await? == "1")
+    async fn share(connection: &mut MySqlConnection) -> sqlx::Result<Option<Boundaries>> {
+        Self::execute(connection, LIMIT_WAIT).await?;
+        Ok(Some(Boundaries { after_all: RESTORE_WAIT.to_owned(), ..Boundaries::default() }))
+    }
 }
 
 /// Returns the isolation level for a shared transaction.

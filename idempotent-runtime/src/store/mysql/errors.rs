@@ -12,6 +12,8 @@ impl ErrorCodes for sqlx::MySql {
             Some(1213 | 1020) => ErrorClass::Conflict,
             // ER_LOCK_WAIT_TIMEOUT, ER_LOCK_NOWAIT
             Some(1205 | 3572) => ErrorClass::Busy,
+            // ER_SIGNAL_EXCEPTION
+            Some(1644) => ErrorClass::RowRejected,
             // ER_DUP_ENTRY
             Some(1062) => ErrorClass::UniqueViolation,
             // ER_NO_SUCH_TABLE, ER_BAD_FIELD_ERROR, ER_KEY_DOES_NOT_EXITS

@@ -20,6 +20,9 @@ impl ErrorCodes for sqlx::Postgres {
             "42P01" | "42703" | "42P10" => ErrorClass::MissingTable,
             "25P01" => ErrorClass::NoTransaction,
             "25P02" => ErrorClass::TransactionAborted,
+            // raise_exception, and insufficient_privilege for a row and not the whole table
+            "P0001" => ErrorClass::RowRejected,
+            "42501" if error.routine() == Some("ExecWithCheckOptions") => ErrorClass::RowRejected,
             "25006" => ErrorClass::ReadOnly,
             // An operator ended the session, or Citus lost a worker. Either can happen after the commit.
             code if code.starts_with("57") || code.starts_with("08") => ErrorClass::Unknown,

@@ -178,6 +178,5 @@ impl Store for Postgres {
 fn decode_inserted(rows: &[PgRow]) -> sqlx::Result<Inserted> {
     let Some(first) = rows.first() else { return Ok(Inserted::default()) };
     let scope = Scope { role: first.try_get(1)?, search_path: first.try_get(2)? };
-    let tokens = rows.iter().map(|row| row.try_get(0)).collect::<sqlx::Result<_>>()?;
-    Ok(Inserted { tokens, scope: Some(scope) })
+    Ok(Inserted { tokens: first.try_get(0)?, scope: Some(scope) })
 }

@@ -15,7 +15,7 @@ pub(super) const INSERT_CLAIM: &str = "
     WHERE set_config('idempotent.lock_timeout', current_setting('lock_timeout'), true)
         || set_config('lock_timeout', $1, true) IS NOT NULL
     ON CONFLICT (consumer, sender, key) DO NOTHING
-    RETURNING token, current_setting('role') AS role, current_setting('search_path') AS search_path,
+    RETURNING ARRAY[token], current_setting('role'), current_setting('search_path'),
         set_config('lock_timeout', current_setting('idempotent.lock_timeout'), true)";
 
 pub(super) const INSERT_CLAIMS: &str = "
@@ -29,7 +29,7 @@ pub(super) const INSERT_CLAIMS: &str = "
         ON CONFLICT (consumer, sender, key) DO NOTHING
         RETURNING token
     )
-    SELECT token, current_setting('role') AS role, current_setting('search_path') AS search_path FROM written";
+    SELECT coalesce(array_agg(token), '{}'), current_setting('role'), current_setting('search_path') FROM written";
 
 pub(super) const FETCH_CLAIM: &str = "
     SELECT consumer, sender, key, token, fingerprint, value FROM processed_messages

@@ -8,6 +8,7 @@ use crate::store::errors::{ErrorClass, ErrorCodes};
 pub(super) const SQLITE_ERROR: u32 = 1;
 const SQLITE_BUSY: u32 = 5;
 const SQLITE_READONLY: u32 = 8;
+const SQLITE_CONSTRAINT: u32 = 19;
 
 impl ErrorCodes for sqlx::Sqlite {
     fn classify(error: &sqlx::Error) -> ErrorClass {
@@ -16,6 +17,7 @@ impl ErrorCodes for sqlx::Sqlite {
             Some(SQLITE_ERROR) => ErrorClass::MissingTable,
             Some(SQLITE_BUSY) => ErrorClass::DatabaseLocked,
             Some(SQLITE_READONLY) => ErrorClass::ReadOnly,
+            Some(SQLITE_CONSTRAINT) => ErrorClass::RowRejected,
             Some(_) => ErrorClass::Refused,
             None => ErrorClass::Unknown,
         }

@@ -19,7 +19,7 @@ pub(crate) const MAX_LOCK_WAIT: Duration = Duration::from_secs(5);
 pub(crate) const CLEANUP_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// How long the database may take to reply.
-const REPLY_TIMEOUT: Duration = Duration::from_mins(1);
+pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Fails with an I/O error after [`REPLY_TIMEOUT`], so that a silently dead connection cannot block its caller forever.
 ///

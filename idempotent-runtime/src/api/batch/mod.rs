@@ -7,7 +7,7 @@ use std::panic::AssertUnwindSafe;
 
 use futures_util::FutureExt as _;
 use sqlx::{Pool, Transaction};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tracing::Instrument as _;
 
 use self::messages::{Group, Stop};
@@ -135,9 +135,10 @@ impl<T, F> Pass<'_, T, F> {
             let start = Instant::now();
             let handler = handler.clone();
             let call = async { handler(transaction, index).await }.instrument(group.spans[offset].clone());
-            let result = match AssertUnwindSafe(call).catch_unwind().await {
-                Ok(result) => Codec::keep_value(codec, result, work, offset).map_err(Stop::Error),
-                Err(payload) => Err(Stop::Panic(payload)),
+            let result = match timeout(run.time_limit(), AssertUnwindSafe(call).catch_unwind()).await {
+                Ok(Ok(result)) => Codec::keep_value(codec, result, work, offset).map_err(Stop::Error),
+                Ok(Err(payload)) => Err(Stop::Panic(payload)),
+                Err(_) => Err(run.lost().into()),
             };
             telemetry::record_handler_time(group.claims[offset].consumer, start.elapsed());
 

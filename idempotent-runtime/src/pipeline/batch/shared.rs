@@ -1,5 +1,7 @@
 //! Keeps the messages of a group apart, and records what happened to their transaction.
 
+use std::time::Duration;
+
 use sqlx::Connection as _;
 use sqlx::error::ErrorKind;
 use sqlx_core::transaction::TransactionManager as _;
@@ -13,7 +15,7 @@ use crate::pipeline::delivery::{Delivery, Loss};
 use crate::store::batch::{BatchLock, BatchStore, Boundaries, CONTENTION_THRESHOLD};
 use crate::store::errors::ErrorClass;
 use crate::store::interface::{Verdict, expect_reply};
-use crate::store::timeout::{MAX_LOCK_WAIT, with_timeout};
+use crate::store::timeout::{MAX_LOCK_WAIT, REPLY_TIMEOUT, with_timeout};
 
 /// One pass of the handler over a group. A message that runs alone gets the transaction of a single delivery.
 pub(crate) struct GroupRun {
@@ -37,7 +39,7 @@ pub(crate) struct GroupRun {
     start: Instant,
 }
 
-/// A reason to stop sharing a transaction that is no message's fault.
+/// A reason to stop sharing a transaction other than a handler's error.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Obstacle {
     /// The database could not prepare the transaction, or the batch lock stayed busy.
@@ -46,6 +48,8 @@ enum Obstacle {
     Blocked,
     /// Other workers have stopped sharing, and this group's locks would hold them all up.
     InTheWay,
+    /// The connection is dead, or sqlx can no longer read its replies.
+    Broken,
 }
 
 impl GroupRun {
@@ -96,6 +100,11 @@ impl GroupRun {
         Ok(())
     }
 
+    /// Returns how long a handler may run. After an earlier one has abandoned a statement, sqlx can wait forever.
+    pub(crate) fn time_limit(&self) -> Duration {
+        if self.sharing == Sharing::Alone { Duration::MAX } else { REPLY_TIMEOUT }
+    }
+
     /// Records a handler that began at `start` and has returned. Fails if the transaction is unfit for the next one.
     pub(crate) async fn end_message<DB: BatchStore>(
         &mut self,
@@ -110,13 +119,15 @@ impl GroupRun {
             self.contention.record_handler_time(start.elapsed());
         }
         let is_alone = self.sharing == Sharing::Alone;
-        let is_intact = is_alone || with_timeout(self.check::<DB>(connection, verdict)).await.is_ok();
-        if DB::HAS_ROW_LOCKS && start.elapsed() >= CONTENTION_THRESHOLD {
+        let checked = if is_alone { Ok(()) } else { with_timeout(self.check::<DB>(connection, verdict)).await };
+        if checked.as_ref().is_err_and(|error| error.as_database_error().is_none()) {
+            self.obstacle = Some(Obstacle::Broken);
+        } else if DB::HAS_ROW_LOCKS && start.elapsed() >= CONTENTION_THRESHOLD {
             self.obstacle = Some(Obstacle::Blocked);
         } else if !is_alone && self.contention.sharing() == Sharing::Alone {
             self.obstacle = Some(Obstacle::InTheWay);
         }
-        if is_alone || (is_intact && self.obstacle.is_none() && verdict == Verdict::Commit) {
+        if is_alone || (checked.is_ok() && self.obstacle.is_none() && verdict == Verdict::Commit) {
             return Ok(());
         }
         self.suspect = Some(offset);
@@ -149,6 +160,9 @@ impl GroupRun {
         // handlers have read the wrong rows. The commit's own marker would show that too late.
         const MARKER: &str = "73190465";
 
+        if self.obstacle == Some(Obstacle::Broken) {
+            return Err(self.lost());
+        }
         let Boundaries { after_all, spare_levels, .. } = &self.boundaries;
         let has_stopped = self.suspect.is_some();
         let mut result = Ok(());
@@ -157,7 +171,10 @@ impl GroupRun {
             let reply = with_timeout(DB::execute(connection, &format!("SELECT {MARKER}; {after_all}"))).await;
             result = reply.and_then(|reply| expect_reply(&reply, MARKER));
         }
-        if let (Some(_), Some(unlock)) = (self.lock, DB::UNLOCK) {
+        if result.is_ok()
+            && self.lock.is_some()
+            && let Some(unlock) = DB::UNLOCK
+        {
             with_timeout(DB::execute(connection, unlock)).await?;
         }
         for _ in 0..nested_levels::<DB>(connection).min(*spare_levels) {
@@ -187,14 +204,14 @@ impl GroupRun {
         if self.was_undone {
             return Ending::Undone;
         }
-        // Where nothing autocommits, an early end is how the database resolves a deadlock.
-        if has_ended_early || (self.obstacle.is_some() && (self.sharing != Sharing::Alone || self.started.is_empty())) {
-            return Ending::Conflict;
-        }
-        if self.obstacle.is_some() && delivery.loss == Some(Loss::Aborted) {
-            Ending::AbortedAfterWait
-        } else {
-            Ending::RolledBack
+        match (self.obstacle, self.sharing) {
+            // Where nothing autocommits, an early end is how the database resolves a deadlock.
+            _ if has_ended_early => Ending::Conflict,
+            (Some(Obstacle::Blocked), Sharing::Alone) if delivery.loss == Some(Loss::Aborted) => {
+                Ending::AbortedAfterWait
+            }
+            (Some(Obstacle::Blocked), Sharing::Alone) | (None | Some(Obstacle::Broken), _) => Ending::RolledBack,
+            (Some(_), _) => Ending::Conflict,
         }
     }
 
@@ -214,7 +231,7 @@ impl GroupRun {
         self.contention.restrict(sharing, self.messages, self.start.elapsed());
     }
 
-    fn lost(&self) -> sqlx::Error {
+    pub(crate) fn lost(&self) -> sqlx::Error {
         Error::TransactionLost { consumer: self.consumer, claim_kept: false }.into()
     }
 }

@@ -67,7 +67,7 @@ pub enum Error {
     /// statement on PostgreSQL, cancelled a nested `begin()` or a joined delivery, or ended the transaction itself.
     ///
     /// With [`join`](crate::join), the caller must not commit.
-    #[error("the transaction of `{consumer}` ended or was aborted before the handler returned; {}", if *claim_kept {
+    #[error("the transaction of `{consumer}` ended or was aborted before the handler returned, or held a cancelled `join`; {}", if *claim_kept {
         "a redelivery would be skipped, so check which of the handler's writes were committed"
     } else {
         "the claim was not committed, so a redelivery will run, but statements after the end may have autocommitted"

@@ -16,8 +16,8 @@ pub(crate) enum Ending {
     RolledBack,
     /// It left nothing behind, and other transactions were the cause.
     Conflict,
-    /// A statement failed in a slow handler. On PostgreSQL, nothing more shows of a deadlock with another batch.
-    AbortedAfterWait,
+    /// A statement failed amid contention. On PostgreSQL, nothing more shows of a deadlock with another batch.
+    PossibleDeadlock,
     /// It left nothing behind. The last handler returned `Ok` after its nested `begin()` was cancelled or failed.
     Undone,
     /// It was rolled back under the handler. The last `exposed` messages that ran may have written without it.
@@ -55,7 +55,7 @@ pub(crate) fn next_step(sharing: Sharing, ending: Ending, repeats: u32) -> Step 
         (Ending::EndedEarly { exposed }, _) if exposed > 1 => Step::FailExposed(exposed),
         (Ending::Undone, _) => Step::ReportProvisionally,
         (Ending::Conflict, _) if repeats < MAX_REPEATS => Step::Repeat,
-        (Ending::AbortedAfterWait, _) if repeats == 0 => Step::Repeat,
+        (Ending::PossibleDeadlock, _) if repeats == 0 => Step::Repeat,
         (Ending::EndedEarly { .. }, _) | (_, Sharing::Alone) => Step::Report,
         _ => Step::Split,
     }

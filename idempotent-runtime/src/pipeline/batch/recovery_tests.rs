@@ -19,8 +19,8 @@ fn conflicts_are_repeated_a_limited_number_of_times() {
         assert_eq!(next_step(sharing, Ending::Conflict, 1), Step::Repeat);
         assert_eq!(next_step(sharing, Ending::Conflict, 5), last_resort);
     }
-    assert_eq!(next_step(Alone, Ending::AbortedAfterWait, 0), Step::Repeat);
-    assert_eq!(next_step(Alone, Ending::AbortedAfterWait, 1), Step::Report);
+    assert_eq!(next_step(Alone, Ending::PossibleDeadlock, 0), Step::Repeat);
+    assert_eq!(next_step(Alone, Ending::PossibleDeadlock, 1), Step::Report);
 }
 
 #[test]

@@ -204,11 +204,14 @@ impl GroupRun {
         if self.was_undone {
             return Ending::Undone;
         }
+        let is_contended = self.obstacle.is_some() || self.contention.sharing() != Sharing::Concurrent;
         match (self.obstacle, self.sharing) {
             // Where nothing autocommits, an early end is how the database resolves a deadlock.
             _ if has_ended_early => Ending::Conflict,
-            (Some(Obstacle::Blocked), Sharing::Alone) if delivery.loss == Some(Loss::Aborted) => {
-                Ending::AbortedAfterWait
+            (None | Some(Obstacle::Blocked), Sharing::Alone)
+                if is_contended && delivery.loss == Some(Loss::Aborted) =>
+            {
+                Ending::PossibleDeadlock
             }
             (Some(Obstacle::Blocked), Sharing::Alone) | (None | Some(Obstacle::Broken), _) => Ending::RolledBack,
             (Some(_), _) => Ending::Conflict,

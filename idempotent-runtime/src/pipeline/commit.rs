@@ -103,7 +103,7 @@ fn is_transaction_lost<DB: Store>(error: &sqlx::Error) -> bool {
 
 /// Translates the error that follows a failed statement whose error the handler ignored.
 pub(super) fn map_aborted<DB: Store>(error: sqlx::Error, consumer: &'static str) -> sqlx::Error {
-    if is_transaction_lost::<DB>(&error) {
+    if DB::classify(&error) == ErrorClass::TransactionAborted {
         Error::TransactionLost { consumer, claim_kept: false }.into()
     } else {
         error

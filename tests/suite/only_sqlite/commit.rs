@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use idempotent_runtime::Error;
+use idempotent_runtime::{Error, join_replay, replay};
 use sqlx::Executor as _;
 use sqlx::pool::PoolOptions;
 
-use crate::suite::harness::{World, beginning_with, deliver_to, record};
+use crate::suite::harness::{World, beginning_with, claim, deliver_to, record};
 
 #[tokio::test]
 async fn deferred_constraint_violation_rolls_back_the_claim() {
@@ -68,4 +68,19 @@ async fn application_hooks_keep_working() {
     assert_eq!(rollbacks.load(Ordering::Relaxed), 1);
     assert!(world.deliver("c").await.unwrap().is_processed());
     assert_eq!((world.effects().await, world.claims().await), (3, 3));
+}
+
+/// SQLite uses one error code for this failure and for a missing savepoint.
+#[tokio::test]
+async fn a_failure_to_store_a_value_names_its_cause() {
+    let world = World::new().await;
+    world.run("CREATE TRIGGER audit AFTER UPDATE ON processed_messages BEGIN DELETE FROM audit_log; END").await;
+    let single = replay(&world.pool, &claim("m"), async |tx| record(tx, "m").await).await;
+    let mut tx = world.pool.begin().await.unwrap();
+    let joined = join_replay(&mut tx, &claim("m"), async |tx| record(tx, "m").await).await;
+    tx.commit().await.unwrap();
+    for error in [single.unwrap_err(), joined.unwrap_err()] {
+        assert!(error.to_string().contains("audit_log"), "{error}");
+    }
+    assert_eq!((world.effects().await, world.claims().await), (0, 0));
 }

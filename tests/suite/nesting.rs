@@ -14,7 +14,7 @@ use crate::suite::harness::{Tx, World, claim, deliver_to, drop_after, record};
 use crate::suite::log;
 
 /// Cancels a joined delivery after its first write, as a timeout would.
-async fn cancel_join(tx: &mut Tx<'_>, claim: &Claim) -> sqlx::Result<()> {
+pub(crate) async fn cancel_join(tx: &mut Tx<'_>, claim: &Claim) -> sqlx::Result<()> {
     let has_written = Notify::new();
     let delivery = join(tx, claim, async |tx| -> sqlx::Result<()> {
         record(tx, "half").await?;
@@ -27,7 +27,7 @@ async fn cancel_join(tx: &mut Tx<'_>, claim: &Claim) -> sqlx::Result<()> {
     }
 }
 
-fn inner_claims() -> [Claim; 2] {
+pub(crate) fn inner_claims() -> [Claim; 2] {
     [claim("inner"), Claim::in_sequence("tests", "inner", 1).unwrap()]
 }
 

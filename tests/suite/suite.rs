@@ -18,7 +18,7 @@ mod keys;
 #[path = "../compat/log.rs"]
 mod log;
 mod migrate;
-mod nesting;
+pub(crate) mod nesting;
 mod occurred_at;
 mod one_effect;
 mod payloads;

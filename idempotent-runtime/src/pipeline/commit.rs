@@ -159,7 +159,7 @@ async fn reject_unfinished_joins<DB: Store>(
     let open_joins = std::mem::take(&mut *frame.open_joins());
     for witness in open_joins.into_values() {
         if let Some(witness) = witness
-            && let Ok(false) = with_timeout(is_written::<DB>(connection, &witness)).await
+            && let Ok(false) = with_timeout(may_be_written::<DB>(connection, &witness)).await
         {
             continue;
         }
@@ -170,10 +170,15 @@ async fn reject_unfinished_joins<DB: Store>(
     Ok(())
 }
 
-async fn is_written<DB: Store>(
+async fn may_be_written<DB: Store>(
     connection: &mut DB::Connection,
-    Witness { claim, token }: &Witness,
+    Witness { claim, token, find_hidden_work }: &Witness,
 ) -> sqlx::Result<bool> {
+    if let Some(sql) = find_hidden_work
+        && !DB::execute(connection, sql).await?.is_empty()
+    {
+        return Ok(true);
+    }
     if let Some(row) = NewClaim::new(claim, *token) {
         return has_claim::<DB>(connection, row).await;
     }

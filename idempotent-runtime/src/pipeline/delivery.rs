@@ -9,7 +9,7 @@ use tracing::Span;
 
 use super::nesting::{Frame, OpenJoin};
 use crate::claim::Claim;
-use crate::store::interface::{Scope, Server};
+use crate::store::interface::{Savepoint, Scope, Server};
 use crate::store::rows::{NewClaim, NewPosition};
 use crate::store::token::random_token;
 use crate::{catalog, telemetry};
@@ -32,6 +32,7 @@ pub(crate) struct Delivery<'a> {
     /// The token of the first claim; later claims count up from it.
     pub(super) token: i64,
     pub(crate) frame: Option<Arc<Frame>>,
+    pub(super) savepoint: Savepoint,
     pub(super) join: Option<OpenJoin>,
     pub(super) handler_start: Option<Instant>,
 }
@@ -107,6 +108,7 @@ impl<'a> Delivery<'a> {
             scope: None,
             token: random_token(),
             frame: None,
+            savepoint: Savepoint::default(),
             join: None,
             handler_start: None,
         }

@@ -31,6 +31,8 @@ pub(crate) struct Frame {
 pub(super) struct Witness {
     pub(super) claim: Claim,
     pub(super) token: i64,
+    /// See [`Savepoint`](crate::store::interface::Savepoint).
+    pub(super) find_hidden_work: Option<String>,
 }
 
 impl Frame {

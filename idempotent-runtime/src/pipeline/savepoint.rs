@@ -50,9 +50,11 @@ async fn claim_with_retries<DB: Store>(
     let wait = delivery.wait().unwrap_or(DEFAULT_WAIT);
     let start = Instant::now();
     loop {
-        let Some(server) = with_timeout(DB::create_savepoint(connection, &name(delivery))).await? else {
+        let Some(savepoint) = with_timeout(DB::create_savepoint(connection, &name(delivery))).await? else {
             return Err(Error::NoTransaction { consumer: delivery.consumer() }.into());
         };
+        let server = savepoint.server;
+        delivery.savepoint = savepoint;
         join.enter(|| (delivery.claims.len() == 1).then(|| witness(delivery, 0)));
         let limit = wait.saturating_sub(start.elapsed()).min(MAX_LOCK_WAIT);
         let result = try_claim::<DB>(connection, delivery, LockWait { server, limit }).await;
@@ -90,7 +92,11 @@ async fn try_claim<DB: Store>(
 
 fn witness(delivery: &Delivery<'_>, index: usize) -> Witness {
     let token = delivery.claim_row(index).map_or(delivery.token, |row| row.token);
-    Witness { claim: delivery.claims[index].clone(), token }
+    Witness {
+        claim: delivery.claims[index].clone(),
+        token,
+        find_hidden_work: delivery.savepoint.find_hidden_work.clone(),
+    }
 }
 
 /// Releases the savepoint or rolls back to it, after the handler has returned.
@@ -139,10 +145,10 @@ async fn release_or_roll_back<DB: Store>(
 }
 
 async fn release<DB: Store>(connection: &mut DB::Connection, delivery: &Delivery<'_>) -> sqlx::Result<()> {
-    let release = format!("RELEASE SAVEPOINT {}", name(delivery));
+    let release = &delivery.savepoint.release;
     match prepare_commit::<DB>(connection, delivery).await? {
         Some(sql) => execute::<DB>(connection, &format!("{sql}; {release}")).await,
-        None => execute::<DB>(connection, &release).await,
+        None => execute::<DB>(connection, release).await,
     }
 }
 

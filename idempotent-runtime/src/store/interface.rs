@@ -46,6 +46,17 @@ pub(crate) struct BeginOptions<'a> {
     pub(crate) claim: Option<NewClaim<'a>>,
 }
 
+/// The savepoint of a joined delivery.
+#[derive(Default)]
+pub(crate) struct Savepoint {
+    pub(crate) server: Server,
+    /// The SQL that releases it.
+    pub(crate) release: String,
+    /// A query that selects a value if the transaction may hold unreleased work of this delivery, even though its rows
+    /// cannot be found. A handler can hide them by changing its schema or role.
+    pub(crate) find_hidden_work: Option<String>,
+}
+
 /// Whether to keep the handler's work.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
@@ -136,9 +147,8 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
     /// Waits for a cancelled or failed delivery to end on the server. Returns whether the connection can be reused.
     fn recover(connection: &mut Self::Connection) -> impl Future<Output = bool> + Send;
 
-    /// Creates a savepoint in the caller's transaction and identifies the server. Returns `None` if there is no usable
-    /// transaction.
-    fn create_savepoint(connection: &mut Self::Connection, name: &str) -> impl Reply<Option<Server>>;
+    /// Creates a savepoint in the caller's transaction. Returns `None` if there is no usable transaction.
+    fn create_savepoint(connection: &mut Self::Connection, name: &str) -> impl Reply<Option<Savepoint>>;
 
     /// Ensures that when the caller's transaction commits, the commits it observed are durable too.
     fn sync_on_commit(_connection: &mut Self::Connection, _server: Server) -> impl Reply<()> {

@@ -1,9 +1,11 @@
 //! Deliveries on connections with non-default settings.
 
 use idempotent_runtime::{Outcome, deliver_each, purge, replay};
-use sqlx::{Executor as _, MySqlPool, MySqlTransaction};
+use sqlx::{AssertSqlSafe, Executor as _, MySqlPool, MySqlTransaction};
 
+use crate::suite::batch::labels;
 use crate::suite::harness::{World, beginning_with, claim, deliver_to, record};
+use crate::suite::nesting::{cancel_join, inner_claims};
 
 #[tokio::test]
 async fn autocommit_setting_is_restored() {
@@ -62,4 +64,22 @@ async fn replay_preserves_unicode_on_a_latin1_connection() {
         replay(&world.pool, &claim("m"), handler).await.unwrap().value()
     };
     assert_eq!(answer().await, answer().await);
+}
+
+#[tokio::test]
+async fn another_default_database_does_not_hide_an_unfinished_join() {
+    let (world, tenant) = (World::new().await, World::new().await);
+    let switch_to = async |tx: &mut MySqlTransaction<'_>, world: &World| {
+        let sql = format!("USE `{}`", world.pool.connect_options().get_database().unwrap());
+        tx.execute(AssertSqlSafe(sql)).await.map(drop)
+    };
+    for inner in inner_claims() {
+        let delivery = deliver_to(&world.pool, "outer", async |tx| {
+            switch_to(tx, &tenant).await?;
+            cancel_join(tx, &inner).await?;
+            switch_to(tx, &world).await
+        });
+        assert_eq!(labels(&[delivery.await]), ["TransactionLost"]);
+        assert_eq!((tenant.effects().await, tenant.claims().await), (0, 0));
+    }
 }

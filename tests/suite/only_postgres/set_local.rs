@@ -1,9 +1,11 @@
-//! `replay` after a handler has changed its role and `search_path`.
+//! Handlers that change their role and `search_path`.
 
-use idempotent_runtime::{Outcome, join_replay, replay};
-use sqlx::{Executor as _, PgTransaction};
+use idempotent_runtime::{Outcome, join_replay, migrate_in, replay};
+use sqlx::{Connection as _, Executor as _, PgTransaction};
 
-use crate::suite::harness::{World, claim};
+use crate::suite::batch::labels;
+use crate::suite::harness::{World, claim, deliver_to};
+use crate::suite::nesting::{cancel_join, inner_claims};
 
 /// Switches to a built-in role without privileges on the tables, and to a path that does not contain them.
 async fn switch(tx: &mut PgTransaction<'_>) -> sqlx::Result<i64> {
@@ -27,4 +29,29 @@ async fn a_joined_handler_keeps_its_settings() {
     assert_eq!(query.fetch_one(&mut *tx).await.unwrap(), "pg_monitor pg_catalog");
     tx.commit().await.unwrap();
     assert_eq!(replay(&world.pool, &claim("m"), switch).await.unwrap(), Outcome::Replayed(7));
+}
+
+#[tokio::test]
+async fn other_settings_do_not_hide_an_unfinished_join() {
+    let world = World::new().await;
+    migrate_in(&world.pool, "tenant").await.unwrap();
+    world
+        .run(
+            "GRANT SELECT ON processed_messages, processed_messages_positions TO pg_monitor;
+            ALTER TABLE processed_messages ENABLE ROW LEVEL SECURITY;
+            ALTER TABLE processed_messages_positions ENABLE ROW LEVEL SECURITY",
+        )
+        .await;
+    for hide in ["SET LOCAL search_path = tenant", "SET LOCAL ROLE pg_monitor"] {
+        for inner in inner_claims() {
+            let delivery = deliver_to(&world.pool, "outer", async |tx| {
+                let mut nested = tx.begin().await?;
+                cancel_join(&mut nested, &inner).await?;
+                nested.commit().await?;
+                tx.execute(hide).await.map(drop)
+            });
+            assert_eq!(labels(&[delivery.await]), ["TransactionLost"], "{hide}");
+            assert_eq!((world.effects().await, world.claims().await), (0, 0), "{hide}");
+        }
+    }
 }

@@ -18,7 +18,9 @@ use sqlx::{
 
 use self::lock_wait::{RESTORE_SESSION, fetch_bounded};
 use super::errors::ErrorCodes as _;
-use super::interface::{BeginOptions, Inserted, LockWait, RawValue, Scope, Server, Store, Verdict, raw_values};
+use super::interface::{
+    BeginOptions, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, Verdict, raw_values, to_text,
+};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 
 impl Store for MySql {
@@ -84,14 +86,21 @@ impl Store for MySql {
         false
     }
 
-    async fn create_savepoint(connection: &mut MySqlConnection, name: &str) -> sqlx::Result<Option<Server>> {
+    async fn create_savepoint(connection: &mut MySqlConnection, name: &str) -> sqlx::Result<Option<Savepoint>> {
         // Outside a transaction, SAVEPOINT succeeds and does nothing. Releasing it reveals that.
-        let sql = format!("SAVEPOINT {name}; RELEASE SAVEPOINT {name}; SAVEPOINT {name}; SELECT version()");
-        match Self::execute(connection, &sql).await {
-            Ok(version) => Ok(Some(server(&version))),
-            Err(error) if Self::is_sentinel_missing(&error) => Ok(None),
-            Err(error) => Err(error),
-        }
+        let release = format!("RELEASE SAVEPOINT {name}");
+        let sql = format!("SAVEPOINT {name}; {release}; SAVEPOINT {name}; SELECT version(), hex(database())");
+        let rows = match connection.fetch_all(AssertSqlSafe(sql)).await {
+            Err(error) if Self::is_sentinel_missing(&error) => return Ok(None),
+            result => result?,
+        };
+        let row = rows.first().ok_or(sqlx::Error::RowNotFound)?;
+        let database = sql::literal(&to_text(row.try_get_unchecked(1)?));
+        Ok(Some(Savepoint {
+            server: server(row.try_get_unchecked(0)?),
+            release,
+            find_hidden_work: Some(format!("SELECT 1 FROM DUAL WHERE hex(database()) <> {database}")),
+        }))
     }
 
     async fn sync_on_commit(connection: &mut MySqlConnection, server: Server) -> sqlx::Result<()> {

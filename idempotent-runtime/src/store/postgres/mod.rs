@@ -18,7 +18,9 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor as _, FromRow, PgTransaction
 use self::bind::{bind_claim, bind_claims, bind_key, bind_positions, query_by_keys};
 use self::lock_wait::{fetch_bounded, lock_timeout};
 use super::errors::{ErrorClass, ErrorCodes as _};
-use super::interface::{BeginOptions, Inserted, LockWait, RawValue, Scope, Server, Store, Verdict, raw_values};
+use super::interface::{
+    BeginOptions, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, Verdict, raw_values,
+};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::token::FORMAT_1_TOKEN;
 use crate::options::Ties;
@@ -77,9 +79,15 @@ impl Store for Postgres {
         Self::execute_checked(connection, sql).await.is_ok() && !connection.is_in_transaction()
     }
 
-    async fn create_savepoint(connection: &mut PgConnection, name: &str) -> sqlx::Result<Option<Server>> {
-        match Self::execute(connection, &format!("SAVEPOINT {name}; {}", citus::VERSION)).await {
-            Ok(version) => Ok(Some(citus::server(&version))),
+    async fn create_savepoint(connection: &mut PgConnection, name: &str) -> sqlx::Result<Option<Savepoint>> {
+        // Unlike the savepoint, the cursor outlives the release of an outer savepoint. A rollback closes it.
+        let sql = format!("SAVEPOINT {name}; DECLARE {name} NO SCROLL CURSOR FOR SELECT; {}", citus::VERSION);
+        match Self::execute(connection, &sql).await {
+            Ok(version) => Ok(Some(Savepoint {
+                server: citus::server(&version),
+                release: format!("CLOSE {name}; RELEASE SAVEPOINT {name}"),
+                find_hidden_work: Some(format!("SELECT 1 FROM pg_cursors WHERE name = '{name}'")),
+            })),
             Err(error) => match Self::classify(&error) {
                 ErrorClass::NoTransaction | ErrorClass::TransactionAborted => Ok(None),
                 _ => Err(error),

@@ -14,7 +14,9 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Row as _, Sqlite, Sqli
 
 use self::errors::{SQLITE_ERROR, primary_code};
 use self::sql::cacheable_chunks;
-use super::interface::{BeginOptions, Inserted, LockWait, RawValue, Scope, Server, Store, Verdict, raw_values};
+use super::interface::{
+    BeginOptions, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, Verdict, raw_values,
+};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::token::FORMAT_1_TOKEN;
 use crate::options::Ties;
@@ -72,7 +74,7 @@ impl Store for Sqlite {
             && matches!(sqlx::query_scalar("PRAGMA query_only").fetch_one(connection).await, Ok(false))
     }
 
-    async fn create_savepoint(connection: &mut SqliteConnection, name: &str) -> sqlx::Result<Option<Server>> {
+    async fn create_savepoint(connection: &mut SqliteConnection, name: &str) -> sqlx::Result<Option<Savepoint>> {
         // Outside a transaction, releasing the savepoint would commit. BEGIN fails if a transaction is open.
         match connection.execute("BEGIN").await {
             Ok(_) => {
@@ -81,7 +83,7 @@ impl Store for Sqlite {
             }
             Err(error) if primary_code(&error) == Some(SQLITE_ERROR) => {
                 connection.execute(AssertSqlSafe(format!("SAVEPOINT {name}"))).await?;
-                Ok(Some(Server::Standard))
+                Ok(Some(Savepoint { release: format!("RELEASE {name}"), ..Savepoint::default() }))
             }
             Err(error) => Err(error),
         }

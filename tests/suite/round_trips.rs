@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use idempotent_runtime::{Claim, Isolation, deliver, deliver_each, replay};
+use idempotent_runtime::{Claim, Isolation, deliver, deliver_batch, deliver_each, replay};
 use servers::Proxy;
 use sqlx::Pool;
 use sqlx::pool::PoolOptions;
@@ -105,4 +105,15 @@ async fn sequences_take_as_many_for_a_large_batch_as_for_a_small_one() {
         ]);
     }
     assert_eq!(counts[0], counts[1]);
+}
+
+#[tokio::test]
+async fn a_batch_adds_none_for_each_message() {
+    let world = World::new().await;
+    let batch = async |pool: &Pool<Db>, round| {
+        let claims = (0..100).map(|index| Claim::new("tests", (round, index)));
+        assert!(deliver_batch(pool, claims, async |_, _| OK).await.unwrap().iter().all(Result::is_ok));
+    };
+    let round_trips = count(&world, batch).await;
+    assert!(round_trips <= 12, "{round_trips}");
 }

@@ -15,6 +15,14 @@ pub(crate) struct BatchLock {
     pub(crate) wait: Duration,
 }
 
+/// When a shared transaction is checked, on a database where a check after each message would cost a round trip.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Checking {
+    /// This check is cautious, and may reject a transaction that [`AfterEach`](Self::AfterEach) would accept.
+    AfterAll,
+    AfterEach,
+}
+
 /// The statements that separate the messages of a shared transaction.
 #[derive(Default)]
 pub(crate) struct Boundaries {
@@ -22,9 +30,9 @@ pub(crate) struct Boundaries {
     pub(crate) after_each: Option<String>,
     /// Precedes the commit. It restores the settings.
     pub(crate) after_all: String,
-    /// How many nested transactions to run the handlers in. If a handler leaves the transaction aborted, the next one's
+    /// Whether to run the handlers in a nested transaction. If a handler leaves the transaction aborted, the next one's
     /// `begin()` fails, and sqlx rolls back one level too many. With none to spare, its writes would autocommit.
-    pub(crate) spare_levels: usize,
+    pub(crate) has_spare_level: bool,
 }
 
 /// How one database shares a transaction between messages.
@@ -45,5 +53,5 @@ pub(crate) trait BatchStore: Store {
     }
 
     /// Prepares the open transaction for several messages. Returns `None` or an error if they cannot share it.
-    fn share(connection: &mut Self::Connection) -> impl Reply<Option<Boundaries>>;
+    fn share(connection: &mut Self::Connection, checking: Checking) -> impl Reply<Option<Boundaries>>;
 }

@@ -7,7 +7,7 @@ use idempotent_runtime::{Claim, deliver_batch};
 use sqlx::{Connection as _, Executor as _};
 
 use crate::suite::batch::labels;
-use crate::suite::harness::{Tx, World, record};
+use crate::suite::harness::{Tx, World, drop_after, record};
 
 fn claims(count: usize) -> impl Iterator<Item = sqlx::Result<Claim>> {
     (0..count).map(|id| Claim::new("tests", id))
@@ -30,6 +30,41 @@ async fn nested_transactions_after_an_aborting_message_never_commit_by_themselve
     });
     assert_eq!(labels(&results.await.unwrap()), ["TransactionLost", "processed"]);
     assert_eq!(world.effects().await, 5);
+}
+
+/// sqlx releases the savepoint and then rolls back to it, which finds any older savepoint with the same name.
+async fn cancel_nested_commit(tx: &mut Tx<'_>) -> sqlx::Result<()> {
+    // Repeat until one is cancelled before its reply arrives.
+    while drop_after(1, tx.begin().await?.commit()).await.is_some() {}
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_cancelled_nested_commit_undoes_no_other_message() {
+    let world = World::new().await;
+    // Each message writes, and may then roll back a nested transaction (r) or cancel its commit (c).
+    for script in ["r.c.", "r.c", "..c.", "c..", "rr.c.c", ".c.r"] {
+        // The second call has what the library learned from the first.
+        for call in 0..2 {
+            world.run("DELETE FROM effects").await;
+            let claims = (0..script.len()).map(|index| Claim::new(script, (call, index)));
+            let results = deliver_batch(&world.pool, claims, async |tx, index| {
+                record(tx, &index.to_string()).await?;
+                match script.as_bytes()[index] {
+                    b'r' => tx.begin().await?.rollback().await,
+                    b'c' => cancel_nested_commit(tx).await,
+                    _ => Ok(()),
+                }
+            });
+            let results = results.await.unwrap();
+            for (index, step) in script.chars().enumerate() {
+                let effects = world.number(&format!("SELECT count(*) FROM effects WHERE id = '{index}'")).await;
+                let expected = if step == 'c' { (false, 0) } else { (true, 1) };
+                assert_eq!((results[index].is_ok(), effects), expected, "{index} of {script}: {results:?}");
+            }
+        }
+    }
+    world.assert_pool_is_healthy("after the cancellations").await;
 }
 
 #[tokio::test]

@@ -11,6 +11,7 @@ use sqlx::Pool;
 use tokio::time::Instant;
 
 use crate::pipeline::pools::with_state;
+use crate::store::batch::Checking;
 
 /// Roughly what sharing a transaction saves each message. Taking turns must not cost more.
 pub(super) const SAVING_PER_MESSAGE: Duration = Duration::from_millis(3);
@@ -38,13 +39,20 @@ struct State {
     fastest: Option<Duration>,
     in_turns_until: Instant,
     alone_until: Instant,
+    checking: Checking,
 }
 
 impl Contention {
     pub(crate) fn of<DB: sqlx::Database>(pool: &Pool<DB>, consumer: &'static str) -> Self {
         let now = Instant::now();
-        let unrestricted =
-            || Self(Arc::new(Mutex::new(State { fastest: None, in_turns_until: now, alone_until: now })));
+        let unrestricted = || {
+            Self(Arc::new(Mutex::new(State {
+                fastest: None,
+                in_turns_until: now,
+                alone_until: now,
+                checking: Checking::AfterAll,
+            })))
+        };
         with_state(pool, |state| state.contention.entry(consumer).or_insert_with(unrestricted).clone())
     }
 
@@ -58,6 +66,15 @@ impl Contention {
         } else {
             Sharing::Alone
         }
+    }
+
+    pub(super) fn checking(&self) -> Checking {
+        self.state().checking
+    }
+
+    /// Records that the consumer's handler does something that the check of a whole group rejects.
+    pub(super) fn check_after_each(&self) {
+        self.state().checking = Checking::AfterEach;
     }
 
     pub(super) fn record_handler_time(&self, time: Duration) {

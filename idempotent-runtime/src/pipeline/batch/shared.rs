@@ -32,7 +32,7 @@ pub(crate) struct GroupRun {
     contained: usize,
     /// Whether sqlx rolled the transaction back under a handler.
     was_ended_by_sqlx: bool,
-    /// Whether sqlx rolled back only spare levels, under a handler that then returned `Ok`.
+    /// Whether sqlx rolled back only the spare level, under a handler that then returned `Ok`.
     was_undone: bool,
     /// The offset of the message at which the pass stopped.
     suspect: Option<usize>,
@@ -87,13 +87,17 @@ impl GroupRun {
             {
                 return Ok(None);
             }
-            if self.sharing == Sharing::Alone { Ok(Some(Boundaries::default())) } else { DB::share(connection).await }
+            if self.sharing == Sharing::Alone {
+                Ok(Some(Boundaries::default()))
+            } else {
+                DB::share(connection, self.contention.checking()).await
+            }
         };
         let Ok(Some(boundaries)) = with_timeout(prepare).await else {
             self.obstacle = Some(Obstacle::Refused);
             return Err(self.lost());
         };
-        for _ in 0..boundaries.spare_levels {
+        if boundaries.has_spare_level {
             with_timeout(DB::TransactionManager::begin(connection, None)).await?;
         }
         self.boundaries = boundaries;
@@ -140,7 +144,7 @@ impl GroupRun {
             self.contained = self.started.len() - 1;
             return Err(self.lost());
         }
-        if nested_levels::<DB>(connection) < self.boundaries.spare_levels {
+        if self.boundaries.has_spare_level && !is_nested::<DB>(connection) {
             self.was_undone = verdict == Verdict::Commit;
             return Err(self.lost());
         }
@@ -163,13 +167,16 @@ impl GroupRun {
         if self.obstacle == Some(Obstacle::Broken) {
             return Err(self.lost());
         }
-        let Boundaries { after_all, spare_levels, .. } = &self.boundaries;
+        let Boundaries { after_all, has_spare_level, .. } = &self.boundaries;
         let has_stopped = self.suspect.is_some();
         let mut result = Ok(());
-        // A transaction that needs spare levels may be aborted by now. Its rollback does the work of `after_all`.
-        if self.sharing != Sharing::Alone && !(has_stopped && *spare_levels > 0) {
-            let reply = with_timeout(DB::execute(connection, &format!("SELECT {MARKER}; {after_all}"))).await;
+        // A transaction that needs a spare level may be aborted by now. Its rollback does the work of `after_all`.
+        if self.sharing != Sharing::Alone && !(has_stopped && *has_spare_level) {
+            let reply = with_timeout(DB::execute(connection, &format!("{after_all}; SELECT {MARKER}"))).await;
             result = reply.and_then(|reply| expect_reply(&reply, MARKER));
+            if result.as_ref().is_err_and(|error| DB::classify(error) == ErrorClass::Refused) {
+                self.contention.check_after_each();
+            }
         }
         if result.is_ok()
             && self.lock.is_some()
@@ -177,7 +184,7 @@ impl GroupRun {
         {
             with_timeout(DB::execute(connection, unlock)).await?;
         }
-        for _ in 0..nested_levels::<DB>(connection).min(*spare_levels) {
+        if *has_spare_level && is_nested::<DB>(connection) {
             if result.is_ok() && !has_stopped {
                 with_timeout(DB::TransactionManager::commit(connection)).await?;
             } else {
@@ -239,8 +246,8 @@ impl GroupRun {
     }
 }
 
-fn nested_levels<DB: BatchStore>(connection: &DB::Connection) -> usize {
-    DB::TransactionManager::get_transaction_depth(connection).saturating_sub(1)
+fn is_nested<DB: BatchStore>(connection: &DB::Connection) -> bool {
+    DB::TransactionManager::get_transaction_depth(connection) > 1
 }
 
 /// Returns whether an error from claiming would be the same for any message.

@@ -4,7 +4,7 @@ use sqlx::{MySql, MySqlConnection};
 
 use super::sql::literal;
 use crate::options::Isolation;
-use crate::store::batch::{BatchLock, BatchStore, Boundaries};
+use crate::store::batch::{BatchLock, BatchStore, Boundaries, Checking};
 use crate::store::interface::{BeginOptions, Server, Store as _};
 
 /// InnoDB reports a deadlock at once. The limit is for plain reads, which wait for locks only under `SERIALIZABLE`.
@@ -25,7 +25,7 @@ impl BatchStore for MySql {
         Ok(Self::execute(connection, &sql).await? == "1")
     }
 
-    async fn share(connection: &mut MySqlConnection) -> sqlx::Result<Option<Boundaries>> {
+    async fn share(connection: &mut MySqlConnection, _checking: Checking) -> sqlx::Result<Option<Boundaries>> {
         Self::execute(connection, LIMIT_WAIT).await?;
         Ok(Some(Boundaries { after_all: RESTORE_WAIT.to_owned(), ..Boundaries::default() }))
     }

@@ -2,8 +2,8 @@
 
 use sqlx::{PgConnection, Postgres};
 
-use crate::store::batch::{BatchLock, BatchStore, Boundaries, CONTENTION_THRESHOLD};
-use crate::store::interface::Store as _;
+use super::nested;
+use crate::store::batch::{BatchLock, BatchStore, Boundaries, CONTENTION_THRESHOLD, Checking};
 
 /// The array reads `lock_timeout`, sets it and takes the lock. The outer call then restores the setting.
 const LOCK: &str = "
@@ -12,9 +12,6 @@ const LOCK: &str = "
         set_config('lock_timeout', $1, true),
         pg_advisory_xact_lock(hashtext(concat(current_schema(), '.processed_messages')), hashtext($2))::text
     ])[1], true)";
-
-/// One for a `begin()` that fails in an aborted transaction, and one for the next, which gets the error of its rollback.
-const SPARE_LEVELS: usize = 2;
 
 /// Limits lock waits. Selects whether any constraint is deferrable, the names of those that start as immediate, and
 /// the statement that lifts the limit, which must not apply to the commit.
@@ -31,21 +28,24 @@ impl BatchStore for Postgres {
         sqlx::query(LOCK).bind(wait.as_millis().to_string()).bind(consumer).execute(connection).await.map(|_| true)
     }
 
-    async fn share(connection: &mut PgConnection) -> sqlx::Result<Option<Boundaries>> {
+    async fn share(connection: &mut PgConnection, checking: Checking) -> sqlx::Result<Option<Boundaries>> {
         let query = sqlx::query_as(PREPARE).bind(CONTENTION_THRESHOLD.as_millis().to_string());
-        let (can_defer, immediate, after_all): (bool, Option<String>, String) = query.fetch_one(connection).await?;
-        Ok(Some(Boundaries {
-            after_each: can_defer.then(|| check_constraints(immediate)),
-            after_all,
-            spare_levels: SPARE_LEVELS,
-        }))
+        let (can_defer, immediate, lift_limit): (bool, Option<String>, String) = query.fetch_one(connection).await?;
+        let after_each = if can_defer {
+            Some(check_constraints(immediate))
+        } else {
+            (checking == Checking::AfterEach).then(|| nested::CHECK_MESSAGE.to_owned())
+        };
+        let after_all =
+            if after_each.is_some() { lift_limit } else { format!("{}; {lift_limit}", nested::CHECK_GROUP) };
+        Ok(Some(Boundaries { after_each, after_all, has_spare_level: true }))
     }
 }
 
 /// Runs deferred checks and triggers as a commit would, so that the next message can neither repair a violation nor miss
 /// a trigger's writes. It then gives each constraint its initial mode again.
 fn check_constraints(initially_immediate: Option<String>) -> String {
-    let check = format!("{}; SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED", Postgres::CHECK_SENTINEL);
+    let check = format!("{}; SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED", nested::CHECK_MESSAGE);
     match initially_immediate {
         Some(names) => format!("{check}; SET CONSTRAINTS {names} IMMEDIATE"),
         None => check,

@@ -2,7 +2,7 @@
 
 use sqlx::{Sqlite, SqliteConnection};
 
-use crate::store::batch::{BatchStore, Boundaries};
+use crate::store::batch::{BatchStore, Boundaries, Checking};
 use crate::store::interface::Store as _;
 
 const HAS_DEFERRED_FOREIGN_KEY: &str = "
@@ -13,7 +13,7 @@ impl BatchStore for Sqlite {
     const MAX_GROUP: usize = 100_000;
     const HAS_ROW_LOCKS: bool = false;
 
-    async fn share(connection: &mut SqliteConnection) -> sqlx::Result<Option<Boundaries>> {
+    async fn share(connection: &mut SqliteConnection, _checking: Checking) -> sqlx::Result<Option<Boundaries>> {
         // Only a commit checks a deferred foreign key, so a later message could hide an earlier one's violation.
         if sqlx::query_scalar(HAS_DEFERRED_FOREIGN_KEY).fetch_one(connection).await? {
             return Ok(None);

@@ -79,8 +79,8 @@ async fn limits(world: &World) -> [usize; 9] {
         if is_mariadb { [5, 5, 6, 6, 6, 6, 6, 6, 7] } else { [5, 5, 6, 6, 7, 7, 6, 6, 8] }
     } else {
         let is_citus = world.number("SELECT count(current_setting('citus.version', true))").await == 1;
-        // Citus needs three more to limit the wait.
-        [5, 4, 5, 6, 5, 4, 6, 5, 6].map(|limit| if is_citus { limit + 3 } else { limit })
+        // Citus needs two more for each statement whose wait is limited.
+        if is_citus { [7, 6, 7, 8, 7, 6, 8, 7, 10] } else { [5, 4, 5, 6, 5, 4, 6, 5, 6] }
     }
 }
 

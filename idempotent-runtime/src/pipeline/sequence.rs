@@ -10,6 +10,7 @@ use crate::options::Ties;
 use crate::store::interface::{LockWait, Store};
 use crate::store::rows::{NewPosition, PrimaryKey, Table};
 use crate::store::timeout::with_timeout;
+use crate::store::upsert::OnConflict;
 
 /// Rejects a claim whose sequence options contradict each other or its number.
 pub(super) fn validate(claim: &Claim) -> sqlx::Result<()> {
@@ -44,9 +45,12 @@ pub(super) async fn keep_order<DB: Store>(
     if let [Claim { consecutive_from: None, .. }] = delivery.claims {
         if delivery.has_new_messages()
             && let Some(position) = delivery.position_row(0)
-            && !with_timeout(DB::advance_position(connection, position, lock_wait)).await?
         {
-            delivery.work.decisions[0] = Decision::Stale;
+            let advance = OnConflict::Advance { ties: position.ties, format_1_divisor: position.format_1_divisor };
+            let stored = with_timeout(DB::upsert_positions(connection, &[position], advance, lock_wait)).await?;
+            if stored.iter().all(|stored| stored.token != position.token) {
+                delivery.work.decisions[0] = Decision::Stale;
+            }
         }
         return Ok(());
     }
@@ -65,7 +69,7 @@ pub(super) async fn keep_order<DB: Store>(
     delivery.has_advanced = entities.values().any(|entity| entity.applied.is_some());
     // Otherwise the rollback undoes the inserts.
     if delivery.has_advanced || decisions.contains(&Decision::Run) {
-        write_positions::<DB>(connection, &entities).await?;
+        write_positions::<DB>(connection, &entities, lock_wait).await?;
         reassign_claims::<DB>(connection, delivery, &decisions, lock_wait).await?;
     }
     delivery.work.decisions = decisions;
@@ -130,7 +134,7 @@ async fn lock_entities<'a, DB: Store>(
     let rows: Vec<_> = entities.values().map(|entity| entity.first).collect();
     let mut stored = Vec::new();
     for chunk in rows.chunks(DB::MAX_ROWS) {
-        stored.extend(with_timeout(DB::lock_positions(connection, chunk, lock_wait)).await?);
+        stored.extend(with_timeout(DB::upsert_positions(connection, chunk, OnConflict::Keep, lock_wait)).await?);
     }
 
     let stored: BTreeMap<_, _> = stored.iter().map(|position| (position.primary_key(), position)).collect();
@@ -172,7 +176,11 @@ fn decide<'a>(
 }
 
 /// Stores the last applied number of each entity, and deletes new entities for which nothing runs.
-async fn write_positions<DB: Store>(connection: &mut DB::Connection, entities: &Entities<'_>) -> sqlx::Result<()> {
+async fn write_positions<DB: Store>(
+    connection: &mut DB::Connection,
+    entities: &Entities<'_>,
+    lock_wait: LockWait,
+) -> sqlx::Result<()> {
     let mut advanced = Vec::new();
     let mut unused = Vec::new();
     for (key, entity) in entities {
@@ -187,7 +195,7 @@ async fn write_positions<DB: Store>(connection: &mut DB::Connection, entities: &
         }
     }
     for chunk in advanced.chunks(DB::MAX_ROWS) {
-        with_timeout(DB::update_positions(connection, chunk)).await?;
+        with_timeout(DB::upsert_positions(connection, chunk, OnConflict::Overwrite, lock_wait)).await?;
     }
     for chunk in unused.chunks(DB::MAX_ROWS) {
         with_timeout(DB::delete(connection, Table::POSITIONS, chunk)).await?;

@@ -6,6 +6,7 @@ use sqlx::{ColumnIndex, Decode, Row, Transaction};
 
 use super::errors::ErrorCodes;
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
+use super::upsert::OnConflict;
 use crate::options::Isolation;
 
 /// A `Send` future that resolves to a database's reply.
@@ -179,22 +180,13 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
         scope: Option<&Scope>,
     ) -> impl Reply<Option<&'static str>>;
 
-    /// Locks a position, and writes it if it [follows](NewPosition::follows) the stored one. Returns whether it did.
-    fn advance_position(
-        connection: &mut Self::Connection,
-        position: NewPosition<'_>,
-        lock_wait: LockWait,
-    ) -> impl Reply<bool>;
-
-    /// Locks positions in order, inserting those that do not exist. Returns all of them, in any order.
-    fn lock_positions(
+    /// Inserts or locks positions in order, and returns the rows that [`OnConflict`] promises, in any order.
+    fn upsert_positions(
         connection: &mut Self::Connection,
         positions: &[NewPosition<'_>],
+        on_conflict: OnConflict,
         lock_wait: LockWait,
     ) -> impl Reply<Vec<StoredPosition>>;
-
-    /// Overwrites positions that this transaction has locked.
-    fn update_positions(connection: &mut Self::Connection, positions: &[NewPosition<'_>]) -> impl Reply<()>;
 
     fn fetch_position(
         connection: &mut Self::Connection,

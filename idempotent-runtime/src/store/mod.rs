@@ -14,3 +14,4 @@ pub(crate) mod schema;
 mod sqlite;
 pub(crate) mod timeout;
 pub(crate) mod token;
+pub(crate) mod upsert;

@@ -22,6 +22,7 @@ use super::interface::{
     BeginOptions, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, Verdict, raw_values, to_text,
 };
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
+use super::upsert::OnConflict;
 
 impl Store for MySql {
     // The longest rows still fit a `max_allowed_packet` of 1 MiB.
@@ -164,26 +165,28 @@ impl Store for MySql {
         Ok(None)
     }
 
-    async fn advance_position(
-        connection: &mut MySqlConnection,
-        position: NewPosition<'_>,
-        lock_wait: LockWait,
-    ) -> sqlx::Result<bool> {
-        // The count of affected rows does not tell a new row from an unchanged one. The token does.
-        let stored = upsert_positions(connection, &sql::advance_position(position), &[position], lock_wait).await?;
-        Ok(stored.first().ok_or(sqlx::Error::RowNotFound)?.token == position.token)
-    }
-
-    async fn lock_positions(
+    async fn upsert_positions(
         connection: &mut MySqlConnection,
         positions: &[NewPosition<'_>],
+        on_conflict: OnConflict,
         lock_wait: LockWait,
     ) -> sqlx::Result<Vec<StoredPosition>> {
-        upsert_positions(connection, &sql::lock_positions(positions), positions, lock_wait).await
-    }
-
-    async fn update_positions(connection: &mut MySqlConnection, positions: &[NewPosition<'_>]) -> sqlx::Result<()> {
-        connection.execute(AssertSqlSafe(sql::update_positions(positions))).await.map(drop)
+        let upsert = sql::upsert_positions(positions, on_conflict);
+        let rows = if lock_wait.server == Server::MariaDb {
+            let sql = format!("{upsert} RETURNING consumer, sender, entity, number, token");
+            fetch_bounded(connection, &sql, lock_wait).await?
+        } else {
+            fetch_bounded(connection, &upsert, lock_wait).await?;
+            if matches!(on_conflict, OnConflict::Overwrite) {
+                return Ok(Vec::new());
+            }
+            connection.fetch_all(AssertSqlSafe(sql::fetch_latest_positions(positions))).await?
+        };
+        // A missing row must not pass for a stale message.
+        if rows.len() < positions.len() {
+            return Err(sqlx::Error::RowNotFound);
+        }
+        rows.iter().map(|row| FromRow::from_row(row).map(StoredPosition::new)).collect()
     }
 
     async fn fetch_position(
@@ -218,21 +221,4 @@ fn server(version: &str) -> Server {
 async fn fetch_claims(connection: &mut MySqlConnection, sql: String) -> sqlx::Result<Vec<StoredClaim>> {
     let rows = connection.fetch_all(AssertSqlSafe(sql)).await?;
     rows.iter().map(|row| FromRow::from_row(row).map(StoredClaim::new)).collect()
-}
-
-/// Runs an upsert of `positions`, and returns the rows as they are afterwards.
-async fn upsert_positions(
-    connection: &mut MySqlConnection,
-    upsert: &str,
-    positions: &[NewPosition<'_>],
-    lock_wait: LockWait,
-) -> sqlx::Result<Vec<StoredPosition>> {
-    let rows = if lock_wait.server == Server::MariaDb {
-        let sql = format!("{upsert} RETURNING consumer, sender, entity, number, token");
-        fetch_bounded(connection, &sql, lock_wait).await?
-    } else {
-        fetch_bounded(connection, upsert, lock_wait).await?;
-        connection.fetch_all(AssertSqlSafe(sql::fetch_latest_positions(positions))).await?
-    };
-    rows.iter().map(|row| FromRow::from_row(row).map(StoredPosition::new)).collect()
 }

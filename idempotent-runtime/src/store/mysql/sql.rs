@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use super::lock_wait::{RESTORE_SESSION, limit_session};
 use crate::key::to_hex;
-use crate::options::{Isolation, Ties};
+use crate::options::Isolation;
 use crate::store::interface::{BeginOptions, Server};
 use crate::store::rows::{NewClaim, NewPosition, PrimaryKey, Table};
 use crate::store::token::FORMAT_1_TOKEN;
+use crate::store::upsert::{OnConflict, precedes};
 
 /// A deadlock ends the transaction. With autocommit on, each later statement of the handler would commit by itself.
 const DISABLE_AUTOCOMMIT: &str = "SET @idempotent_autocommit = @@autocommit, autocommit = 0";
@@ -134,26 +135,28 @@ pub(super) fn delete(Table { name, name_column }: Table, keys: &[PrimaryKey<'_>]
     format!("DELETE {name} FROM {name} FORCE INDEX (PRIMARY) WHERE (consumer, sender, `{name_column}`) IN ({keys})")
 }
 
-pub(super) fn advance_position(position: NewPosition<'_>) -> String {
-    let NewPosition { number, token, format_1_divisor, .. } = position;
-    let operator = match position.ties {
-        Ties::Skip => "<",
-        Ties::Run => "<=",
+pub(super) fn upsert_positions(positions: &[NewPosition<'_>], on_conflict: OnConflict) -> String {
+    let rows = row_list(positions, |NewPosition { primary_key, number, token, .. }| {
+        format!("{}, {number}, {token}, UTC_TIMESTAMP(6)", key_literals(*primary_key))
+    });
+    let assignments = match on_conflict {
+        OnConflict::Keep => "number = number",
+        OnConflict::Advance { ties, format_1_divisor } => {
+            let last = format!("IF(token = {FORMAT_1_TOKEN}, number DIV {format_1_divisor}, number)");
+            // Assignments run from left to right, so the later ones see the new token.
+            let advances = format!("token = VALUES(token) OR {last} {} VALUES(number)", precedes(ties));
+            &format!(
+                "token = IF({advances}, VALUES(token), token),
+                updated_at = IF({advances}, VALUES(updated_at), updated_at),
+                number = IF({advances}, VALUES(number), number)"
+            )
+        }
+        OnConflict::Overwrite => "number = VALUES(number), token = VALUES(token), updated_at = VALUES(updated_at)",
     };
-    let last = format!("IF(token = {FORMAT_1_TOKEN}, number DIV {format_1_divisor}, number)");
-    // Assignments run from left to right, so the later ones see the new token.
-    let advances = format!("token = {token} OR {last} {operator} {number}");
     format!(
-        "INSERT {} ON DUPLICATE KEY UPDATE \
-             token = IF({advances}, {token}, token), \
-             updated_at = IF({advances}, UTC_TIMESTAMP(6), updated_at), \
-             number = IF({advances}, {number}, number)",
-        into_positions(&[position])
+        "INSERT INTO processed_messages_positions (consumer, sender, entity, number, token, updated_at) VALUES {rows}
+        ON DUPLICATE KEY UPDATE {assignments}"
     )
-}
-
-pub(super) fn lock_positions(positions: &[NewPosition<'_>]) -> String {
-    format!("INSERT {} ON DUPLICATE KEY UPDATE number = number", into_positions(positions))
 }
 
 pub(super) fn fetch_latest_positions(positions: &[NewPosition<'_>]) -> String {
@@ -162,13 +165,6 @@ pub(super) fn fetch_latest_positions(positions: &[NewPosition<'_>]) -> String {
         "SELECT consumer, sender, entity, number, token FROM processed_messages_positions FORCE INDEX (PRIMARY) \
          WHERE (consumer, sender, entity) IN ({}) FOR UPDATE",
         key_list(&keys)
-    )
-}
-
-pub(super) fn update_positions(positions: &[NewPosition<'_>]) -> String {
-    format!(
-        "INSERT {} ON DUPLICATE KEY UPDATE number = VALUES(number), token = VALUES(token), updated_at = VALUES(updated_at)",
-        into_positions(positions)
     )
 }
 
@@ -187,13 +183,6 @@ fn into_claims(claims: &[NewClaim<'_>]) -> String {
     format!(
         "INTO processed_messages (consumer, sender, `key`, processed_at, expires_at, token, fingerprint) VALUES {rows}"
     )
-}
-
-fn into_positions(positions: &[NewPosition<'_>]) -> String {
-    let rows = row_list(positions, |NewPosition { primary_key, number, token, .. }| {
-        format!("{}, {number}, {token}, UTC_TIMESTAMP(6)", key_literals(*primary_key))
-    });
-    format!("INTO processed_messages_positions (consumer, sender, entity, number, token, updated_at) VALUES {rows}")
 }
 
 fn key_list(keys: &[PrimaryKey<'_>]) -> String {

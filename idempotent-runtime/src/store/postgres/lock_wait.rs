@@ -28,13 +28,14 @@ const UNDER_LOCK_TIMEOUT: &str = "
 /// `bind` adds the statement's own parameters, which start at `$2`.
 pub(super) async fn fetch_bounded(
     connection: &mut PgConnection,
-    statement: &'static str,
+    statement: &str,
     lock_wait: LockWait,
     bind: impl FnOnce(PgQuery) -> PgQuery,
 ) -> sqlx::Result<Vec<PgRow>> {
     let timeout = lock_timeout(lock_wait);
     if lock_wait.server == Server::Citus {
-        return citus::fetch_bounded(connection, bind(sqlx::query(statement).bind(timeout)), lock_wait.limit).await;
+        let query = bind(sqlx::query(AssertSqlSafe(statement)).bind(timeout));
+        return citus::fetch_bounded(connection, query, lock_wait.limit).await;
     }
     let sql = AssertSqlSafe([statement, UNDER_LOCK_TIMEOUT].concat());
     bind(sqlx::query(sql).bind(timeout)).fetch_all(connection).await

@@ -23,8 +23,7 @@ use super::interface::{
     BeginOptions, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, Verdict, raw_values,
 };
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
-use super::token::FORMAT_1_TOKEN;
-use crate::options::Ties;
+use super::upsert::OnConflict;
 
 const DECLARE_SENTINEL: &str = "DECLARE idempotent_claim NO SCROLL CURSOR FOR SELECT 'idempotent_claim'";
 
@@ -133,34 +132,15 @@ impl Store for Postgres {
         values::stage(connection, values, scope).await.map(Some)
     }
 
-    async fn advance_position(
-        connection: &mut PgConnection,
-        position: NewPosition<'_>,
-        lock_wait: LockWait,
-    ) -> sqlx::Result<bool> {
-        let bind = |query| {
-            bind_key(query, position.primary_key)
-                .bind(position.number)
-                .bind(position.token)
-                .bind(FORMAT_1_TOKEN)
-                .bind(position.format_1_divisor)
-                .bind(position.ties == Ties::Run)
-        };
-        Ok(!fetch_bounded(connection, sql::ADVANCE_POSITION, lock_wait, bind).await?.is_empty())
-    }
-
-    async fn lock_positions(
+    async fn upsert_positions(
         connection: &mut PgConnection,
         positions: &[NewPosition<'_>],
+        on_conflict: OnConflict,
         lock_wait: LockWait,
     ) -> sqlx::Result<Vec<StoredPosition>> {
-        let rows =
-            fetch_bounded(connection, sql::LOCK_POSITIONS, lock_wait, |query| bind_positions(query, positions)).await?;
+        let bind = |query| bind_positions(query, positions);
+        let rows = fetch_bounded(connection, &sql::upsert_positions(on_conflict), lock_wait, bind).await?;
         rows.iter().map(|row| FromRow::from_row(row).map(StoredPosition::new)).collect()
-    }
-
-    async fn update_positions(connection: &mut PgConnection, positions: &[NewPosition<'_>]) -> sqlx::Result<()> {
-        bind_positions(sqlx::query(sql::UPDATE_POSITIONS), positions).execute(connection).await.map(drop)
     }
 
     async fn fetch_position(

@@ -3,6 +3,7 @@
 //! Those that begin with `WITH written` can wait for another delivery, and run through `lock_wait::fetch_bounded`.
 
 use crate::store::rows::Table;
+use crate::store::upsert::OnConflict;
 
 /// Inserts a transaction's only claim, and waits at most `$1` for it. `greatest` ignores a NULL `occurred_at`.
 ///
@@ -39,36 +40,6 @@ pub(super) const FETCH_CLAIMS: &str = "
     SELECT consumer, sender, key, token, fingerprint, value FROM processed_messages
     WHERE (consumer, sender, key) IN (SELECT * FROM unnest($1::text[], $2::text[], $3::text[]))";
 
-/// `$7` is `FORMAT_1_TOKEN`, `$8` its divisor, and `$9` says whether ties run.
-pub(super) const ADVANCE_POSITION: &str = "
-    WITH written AS (
-        INSERT INTO processed_messages_positions AS last (consumer, sender, entity, number, token)
-        SELECT $2, $3, $4, $5, $6
-        ON CONFLICT (consumer, sender, entity) DO UPDATE
-        SET number = excluded.number, token = excluded.token, updated_at = excluded.updated_at
-        WHERE last.number / CASE WHEN last.token = $7 THEN $8 ELSE 1 END < excluded.number
-            OR (last.number / CASE WHEN last.token = $7 THEN $8 ELSE 1 END = excluded.number AND $9)
-        RETURNING token
-    )
-    SELECT * FROM written";
-
-/// The update changes nothing. It makes `RETURNING` include the existing rows, at their latest version.
-pub(super) const LOCK_POSITIONS: &str = "
-    WITH written AS (
-        INSERT INTO processed_messages_positions AS last (consumer, sender, entity, number, token)
-        SELECT * FROM unnest($2::text[], $3::text[], $4::text[], $5::bigint[], $6::bigint[])
-        ON CONFLICT (consumer, sender, entity) DO UPDATE SET number = last.number
-        RETURNING consumer, sender, entity, number, token
-    )
-    SELECT * FROM written";
-
-/// An upsert, because it always uses the primary key. The plan of a join would depend on the table's statistics.
-pub(super) const UPDATE_POSITIONS: &str = "
-    INSERT INTO processed_messages_positions (consumer, sender, entity, number, token)
-    SELECT * FROM unnest($1::text[], $2::text[], $3::text[], $4::bigint[], $5::bigint[])
-    ON CONFLICT (consumer, sender, entity) DO UPDATE
-    SET number = excluded.number, token = excluded.token, updated_at = excluded.updated_at";
-
 pub(super) const FETCH_POSITION: &str = "
     SELECT consumer, sender, entity, number, token FROM processed_messages_positions
     WHERE consumer = $1 AND sender = $2 AND entity = $3";
@@ -91,5 +62,18 @@ pub(super) fn delete(Table { name, name_column }: Table) -> String {
     format!(
         "DELETE FROM {name}
         WHERE (consumer, sender, {name_column}) IN (SELECT * FROM unnest($1::text[], $2::text[], $3::text[]))"
+    )
+}
+
+pub(super) fn upsert_positions(on_conflict: OnConflict) -> String {
+    format!(
+        "WITH written AS (
+            INSERT INTO processed_messages_positions AS last (consumer, sender, entity, number, token)
+            SELECT * FROM unnest($2::text[], $3::text[], $4::text[], $5::bigint[], $6::bigint[])
+            {}
+            RETURNING consumer, sender, entity, number, token
+        )
+        SELECT * FROM written",
+        on_conflict.clause()
     )
 }

@@ -18,8 +18,7 @@ use super::interface::{
     BeginOptions, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, Verdict, raw_values,
 };
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
-use super::token::FORMAT_1_TOKEN;
-use crate::options::Ties;
+use super::upsert::OnConflict;
 
 impl Store for Sqlite {
     // ROLLBACK fails outside a transaction, so the savepoint begins one.
@@ -138,41 +137,18 @@ impl Store for Sqlite {
         Ok(None)
     }
 
-    async fn advance_position(
-        connection: &mut SqliteConnection,
-        position: NewPosition<'_>,
-        _lock_wait: LockWait,
-    ) -> sqlx::Result<bool> {
-        let query = sqlx::query(sql::ADVANCE_POSITION)
-            .bind(position.primary_key.consumer)
-            .bind(position.primary_key.sender)
-            .bind(position.primary_key.name)
-            .bind(position.number)
-            .bind(position.token)
-            .bind(FORMAT_1_TOKEN)
-            .bind(position.format_1_divisor)
-            .bind(position.ties == Ties::Run);
-        Ok(query.execute(connection).await?.rows_affected() == 1)
-    }
-
-    async fn lock_positions(
+    async fn upsert_positions(
         connection: &mut SqliteConnection,
         positions: &[NewPosition<'_>],
+        on_conflict: OnConflict,
         _lock_wait: LockWait,
     ) -> sqlx::Result<Vec<StoredPosition>> {
         let mut stored = Vec::new();
         for chunk in cacheable_chunks(positions) {
-            let rows = sql::lock_positions(chunk).build_query_as().fetch_all(&mut *connection).await?;
+            let rows = sql::upsert_positions(chunk, on_conflict).build_query_as().fetch_all(&mut *connection).await?;
             stored.extend(rows.into_iter().map(StoredPosition::new));
         }
         Ok(stored)
-    }
-
-    async fn update_positions(connection: &mut SqliteConnection, positions: &[NewPosition<'_>]) -> sqlx::Result<()> {
-        for chunk in cacheable_chunks(positions) {
-            sql::update_positions(chunk).build().execute(&mut *connection).await?;
-        }
-        Ok(())
     }
 
     async fn fetch_position(

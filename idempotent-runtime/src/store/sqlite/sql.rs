@@ -3,19 +3,11 @@
 use sqlx::{QueryBuilder, Sqlite};
 
 use crate::store::rows::{NewClaim, NewPosition, PrimaryKey, Table};
+use crate::store::upsert::OnConflict;
 
 pub(super) const STORE_VALUE: &str = "
     UPDATE processed_messages SET value = $1
     WHERE consumer = $2 AND sender = $3 AND key = $4 AND token = $5";
-
-/// `$6` is `FORMAT_1_TOKEN`, `$7` its divisor, and `$8` says whether ties run.
-pub(super) const ADVANCE_POSITION: &str = "
-    INSERT INTO processed_messages_positions AS last (consumer, sender, entity, number, token)
-    VALUES ($1, $2, $3, $4, $5)
-    ON CONFLICT (consumer, sender, entity) DO UPDATE
-    SET number = excluded.number, token = excluded.token, updated_at = excluded.updated_at
-    WHERE last.number / iif(last.token = $6, $7, 1) < excluded.number
-        OR (last.number / iif(last.token = $6, $7, 1) = excluded.number AND $8)";
 
 pub(super) const FETCH_POSITION: &str = "
     SELECT consumer, sender, entity, number, token FROM processed_messages_positions
@@ -71,27 +63,16 @@ pub(super) fn delete(Table { name, name_column }: Table, keys: &[PrimaryKey<'_>]
     in_keys(&format!("DELETE FROM {name} WHERE (consumer, sender, {name_column})"), keys)
 }
 
-/// The update changes nothing. It makes `RETURNING` include the existing rows.
-pub(super) fn lock_positions(positions: &[NewPosition<'_>]) -> QueryBuilder<Sqlite> {
-    upsert_positions(positions, "SET number = number RETURNING consumer, sender, entity, number, token")
-}
-
-pub(super) fn update_positions(positions: &[NewPosition<'_>]) -> QueryBuilder<Sqlite> {
-    upsert_positions(
-        positions,
-        "SET number = excluded.number, token = excluded.token, updated_at = excluded.updated_at",
-    )
-}
-
-fn upsert_positions(positions: &[NewPosition<'_>], update: &str) -> QueryBuilder<Sqlite> {
-    let mut query =
-        QueryBuilder::new("INSERT INTO processed_messages_positions (consumer, sender, entity, number, token) ");
+pub(super) fn upsert_positions(positions: &[NewPosition<'_>], on_conflict: OnConflict) -> QueryBuilder<Sqlite> {
+    let mut query = QueryBuilder::new(
+        "INSERT INTO processed_messages_positions AS last (consumer, sender, entity, number, token) ",
+    );
     query.push_values(positions, |mut row, position| {
         let key = position.primary_key;
         row.push_bind(key.consumer).push_bind(key.sender).push_bind(key.name);
         row.push_bind(position.number).push_bind(position.token);
     });
-    query.push(" ON CONFLICT (consumer, sender, entity) DO UPDATE ").push(update);
+    query.push(format_args!(" {} RETURNING consumer, sender, entity, number, token", on_conflict.clause()));
     query
 }
 

@@ -7,9 +7,8 @@ use tracing::{Instrument as _, Span};
 
 use crate::pipeline::attempt::{Attempts, Next};
 use crate::pipeline::commit::Claimed;
-use crate::pipeline::delivery::Delivery;
+use crate::pipeline::delivery::{Delivery, Verdict};
 use crate::store::batch::BatchStore;
-use crate::store::interface::Verdict;
 use crate::store::schema::Schema;
 
 /// A database that can store claims: [`sqlx::Postgres`], [`sqlx::MySql`] (also for MariaDB) or [`sqlx::Sqlite`].

@@ -10,9 +10,8 @@ use sqlx::{Pool, Transaction};
 use super::call::{Call, DeliveryError, Finished, output_of};
 use crate::database::{Database, Dialect as _, Joinable};
 use crate::pipeline::attempt::{Attempts, Next};
-use crate::pipeline::delivery::{Delivery, Work};
+use crate::pipeline::delivery::{Delivery, Verdict, Work};
 use crate::pipeline::nesting::Running;
-use crate::store::interface::Verdict;
 
 /// Runs `handler` in a transaction that claims the messages, unless none of them is new.
 ///

@@ -15,7 +15,7 @@ use crate::claim::Claim;
 use crate::error::Error;
 use crate::store::errors::{ErrorClass, map_claim_error};
 use crate::store::guard::ConnectionGuard;
-use crate::store::interface::{BeginOptions, LockWait, Server, Store, Verdict};
+use crate::store::interface::{BeginOptions, LockWait, Server, Store};
 use crate::store::rows::NewClaim;
 use crate::store::timeout::{DEFAULT_WAIT, RETRY_TIMEOUT, with_timeout};
 
@@ -30,6 +30,7 @@ pub(crate) struct Attempts<'p, DB: Store> {
     pool: &'p Pool<DB>,
     /// The connection of the current attempt.
     guard: Option<ConnectionGuard<DB>>,
+    server: Server,
     wait: Duration,
     turn: Option<Turn>,
     is_first: bool,
@@ -48,6 +49,7 @@ impl<'p, DB: Store> Attempts<'p, DB> {
         Self {
             pool,
             guard: None,
+            server: Server::default(),
             wait,
             turn: None,
             is_first: true,
@@ -85,10 +87,10 @@ impl<'p, DB: Store> Attempts<'p, DB> {
         let guard = self.acquire(delivery).await?;
         let limit = self.remaining_wait().min(affordable_lock_wait(self.pool));
         let (connection, cleanup) = self.guard.insert(guard).split();
-        delivery.server = identify(self.pool, connection).await?;
+        self.server = identify(self.pool, connection).await?;
         delivery.frame = Some(Frame::new(connection));
 
-        let lock_wait = LockWait { server: delivery.server, limit };
+        let lock_wait = LockWait { server: self.server, limit };
         let options = begin_options(delivery, lock_wait, self.start - self.waiting_since);
         let (mut transaction, inserted) = with_timeout(DB::begin(connection, options, &mut cleanup.undo)).await?;
         cleanup.undo = None;
@@ -104,8 +106,7 @@ impl<'p, DB: Store> Attempts<'p, DB> {
             return Ok(Some(Claimed { transaction, cleanup }));
         }
         if delivery.has_advanced {
-            let commit = DB::end_transaction(delivery.server, Verdict::Commit);
-            with_timeout(DB::execute_checked(&mut transaction, commit)).await?;
+            with_timeout(DB::execute_checked(&mut transaction, DB::COMMIT)).await?;
         }
         Ok(None)
     }
@@ -123,7 +124,7 @@ impl<'p, DB: Store> Attempts<'p, DB> {
                 return self.retry_or_fail(guard, delivery, error).await;
             }
         } else {
-            with_timeout(DB::end_skipped(guard.connection(), delivery.server, None)).await?;
+            with_timeout(DB::end_skipped(guard.connection(), self.server, None)).await?;
         }
         guard.release();
         Ok(Next::Skip)
@@ -142,7 +143,7 @@ impl<'p, DB: Store> Attempts<'p, DB> {
         Turn::succeed(&mut self.turn);
         delivery.work.decisions = vec![Decision::Duplicate { value: None }];
         duplicates::compare_with_stored::<DB>(connection, delivery).await?;
-        with_timeout(DB::end_skipped(connection, delivery.server, Some(claim))).await
+        with_timeout(DB::end_skipped(connection, self.server, Some(claim))).await
     }
 
     /// Retries after a transient error. That is safe, because the handler has not run.

@@ -4,12 +4,12 @@ use std::collections::HashMap;
 
 use sqlx::{Connection, Transaction};
 
-use super::delivery::{Delivery, Loss};
+use super::delivery::{Delivery, Loss, Verdict};
 use super::nesting::Witness;
 use crate::error::Error;
 use crate::store::errors::ErrorClass;
 use crate::store::guard::Cleanup;
-use crate::store::interface::{Store, Verdict};
+use crate::store::interface::Store;
 use crate::store::rows::{NewClaim, NewPosition, NewValue};
 use crate::store::timeout::with_timeout;
 
@@ -35,10 +35,9 @@ impl<DB: Store> Claimed<'_, DB> {
 
     async fn commit(&mut self, delivery: &mut Delivery<'_>) -> sqlx::Result<()> {
         let consumer = delivery.consumer();
-        let commit = DB::end_transaction(delivery.server, Verdict::Commit);
         let sql = match prepare_commit::<DB>(&mut self.transaction, delivery).await {
-            Ok(None) => commit,
-            Ok(Some(sql)) => &format!("{}; {sql}; {commit}", DB::CHECK_SENTINEL),
+            Ok(None) => DB::COMMIT,
+            Ok(Some(sql)) => &format!("{}; {sql}; {}", DB::CHECK_SENTINEL, DB::COMMIT),
             // The connection is dead, so a rollback would only time out as well.
             Err(error @ sqlx::Error::Io(_)) => return Err(error),
             Err(error) => {
@@ -62,8 +61,7 @@ impl<DB: Store> Claimed<'_, DB> {
     }
 
     async fn roll_back(&mut self, delivery: &mut Delivery<'_>) -> sqlx::Result<()> {
-        let sql = DB::end_transaction(delivery.server, Verdict::RollBack);
-        let Err(error) = with_timeout(DB::execute_checked(&mut self.transaction, sql)).await else {
+        let Err(error) = with_timeout(DB::execute_checked(&mut self.transaction, DB::ROLLBACK)).await else {
             self.cleanup.is_clean = !delivery.work.needs_recovery;
             return Ok(());
         };
@@ -103,7 +101,8 @@ fn is_transaction_lost<DB: Store>(error: &sqlx::Error) -> bool {
 
 /// Translates the error that follows a failed statement whose error the handler ignored.
 pub(super) fn map_aborted<DB: Store>(error: sqlx::Error, consumer: &'static str) -> sqlx::Error {
-    if DB::classify(&error) == ErrorClass::TransactionAborted {
+    // SQLite has one code for a missing table and a missing savepoint. The rollback that follows finds the latter.
+    if is_transaction_lost::<DB>(&error) && DB::classify(&error) != ErrorClass::MissingTable {
         Error::TransactionLost { consumer, claim_kept: false }.into()
     } else {
         error

@@ -9,7 +9,7 @@ use tracing::Span;
 
 use super::nesting::{Frame, OpenJoin};
 use crate::claim::Claim;
-use crate::store::interface::{Savepoint, Scope, Server};
+use crate::store::interface::{Savepoint, Scope};
 use crate::store::rows::{NewClaim, NewPosition};
 use crate::store::token::random_token;
 use crate::{catalog, telemetry};
@@ -27,7 +27,6 @@ pub(crate) struct Delivery<'a> {
     /// The message that was rejected before the handler ran, if the error has one.
     pub(super) rejected: Option<usize>,
     pub(super) loss: Option<Loss>,
-    pub(super) server: Server,
     pub(super) scope: Option<Scope>,
     /// The token of the first claim; later claims count up from it.
     pub(super) token: i64,
@@ -45,6 +44,19 @@ pub(crate) enum Mode {
     Each,
     /// One call for each new message.
     Batch,
+}
+
+/// Whether to keep the handler's work.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Commit,
+    RollBack,
+}
+
+impl Verdict {
+    pub(crate) fn of<T, E>(handler_result: &Result<T, E>) -> Self {
+        if handler_result.is_ok() { Self::Commit } else { Self::RollBack }
+    }
 }
 
 /// How a transaction was lost before its handler returned.
@@ -104,7 +116,6 @@ impl<'a> Delivery<'a> {
             has_advanced: false,
             rejected: None,
             loss: None,
-            server: Server::default(),
             scope: None,
             token: random_token(),
             frame: None,

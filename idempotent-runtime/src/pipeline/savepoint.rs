@@ -7,12 +7,12 @@ use tokio::time::Instant;
 
 use super::claims;
 use super::commit::{claim_was_committed, drain, log_early_end, map_aborted, prepare_commit};
-use super::delivery::Delivery;
+use super::delivery::{Delivery, Verdict};
 use super::nesting::{Frame, OpenJoin, Witness};
 use super::waiting::back_off;
 use crate::error::Error;
 use crate::store::errors::{ErrorClass, map_claim_error};
-use crate::store::interface::{LockWait, Store, Verdict};
+use crate::store::interface::{LockWait, Store};
 use crate::store::timeout::{DEFAULT_WAIT, MAX_LOCK_WAIT, with_timeout};
 
 /// Claims the messages under a savepoint, and returns whether any is new. Only then does the savepoint stay open.

@@ -58,19 +58,6 @@ pub(crate) struct Savepoint {
     pub(crate) find_hidden_work: Option<String>,
 }
 
-/// Whether to keep the handler's work.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    Commit,
-    RollBack,
-}
-
-impl Verdict {
-    pub(crate) fn of<T, E>(handler_result: &Result<T, E>) -> Self {
-        if handler_result.is_ok() { Self::Commit } else { Self::RollBack }
-    }
-}
-
 /// One value of a row, as text or bytes. `None` is SQL `NULL`.
 pub(crate) type RawValue = Option<Vec<u8>>;
 
@@ -106,6 +93,10 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
     const SHORT_LOCK_WAIT: Duration = Duration::from_millis(50);
     /// Fails if the sentinel is missing, and leaves it in place otherwise.
     const CHECK_SENTINEL: &'static str = "RELEASE SAVEPOINT idempotent_claim; SAVEPOINT idempotent_claim";
+    /// Uses the sentinel, and then commits.
+    const COMMIT: &'static str;
+    /// Uses the sentinel, and then rolls back.
+    const ROLLBACK: &'static str;
     /// Ends what remains of a lost transaction, so that the next statement sees committed data.
     const RESET_TRANSACTION: &'static str;
     /// A query that selects the row expected by [`execute_checked`](Self::execute_checked).
@@ -126,9 +117,6 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
     fn protect(_connection: &mut Self::Connection) -> impl Reply<()> {
         async { Ok(()) }
     }
-
-    /// Returns the request that uses the sentinel and then ends the transaction.
-    fn end_transaction(server: Server, verdict: Verdict) -> &'static str;
 
     /// Ends a transaction that found no new message. On success, the commits this connection observed are durable.
     ///

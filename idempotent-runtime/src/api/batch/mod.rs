@@ -18,8 +18,7 @@ use crate::claim::Claim;
 use crate::database::Database;
 use crate::outcome::Outcome;
 use crate::pipeline::batch::shared::GroupRun;
-use crate::pipeline::delivery::{Decision, Delivery, Mode, Work};
-use crate::store::interface::Verdict;
+use crate::pipeline::delivery::{Decision, Delivery, Mode, Verdict, Work};
 use crate::telemetry;
 
 /// Runs `handler` for each new message in one transaction, and returns one result for each message, in input order.

@@ -11,10 +11,10 @@ use super::contention::{Contention, SAVING_PER_MESSAGE, Sharing};
 use super::recovery::{Ending, MAX_CONFLICTS};
 use crate::error::Error;
 use crate::pipeline::commit::drain;
-use crate::pipeline::delivery::{Delivery, Loss};
+use crate::pipeline::delivery::{Delivery, Loss, Verdict};
 use crate::store::batch::{BatchLock, BatchStore, Boundaries, CONTENTION_THRESHOLD};
 use crate::store::errors::ErrorClass;
-use crate::store::interface::{Verdict, expect_reply};
+use crate::store::interface::expect_reply;
 use crate::store::timeout::{MAX_LOCK_WAIT, REPLY_TIMEOUT, with_timeout};
 
 /// One pass of the handler over a group. A message that runs alone gets the transaction of a single delivery.

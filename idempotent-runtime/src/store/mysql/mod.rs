@@ -19,7 +19,7 @@ use sqlx::{
 use self::lock_wait::{RESTORE_SESSION, fetch_bounded};
 use super::errors::ErrorCodes as _;
 use super::interface::{
-    BeginOptions, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, Verdict, raw_values, to_text,
+    BeginOptions, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, raw_values, to_text,
 };
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
@@ -29,6 +29,16 @@ impl Store for MySql {
     const MAX_ROWS: usize = 500;
     // InnoDB counts whole seconds.
     const SHORT_LOCK_WAIT: Duration = Duration::from_secs(1);
+    const COMMIT: &str = "
+        RELEASE SAVEPOINT idempotent_claim;
+        COMMIT;
+        SET autocommit = coalesce(@idempotent_autocommit, 1);
+        SELECT _ascii'idempotent_claim'";
+    const ROLLBACK: &str = "
+        RELEASE SAVEPOINT idempotent_claim;
+        ROLLBACK;
+        SET autocommit = coalesce(@idempotent_autocommit, 1);
+        SELECT _ascii'idempotent_claim'";
     const RESET_TRANSACTION: &str = "
         ROLLBACK;
         UNLOCK TABLES;
@@ -60,14 +70,6 @@ impl Store for MySql {
         };
         let transaction = connection.begin_with(AssertSqlSafe(sql)).await?;
         Ok((transaction, options.claim.map(|claim| Inserted { tokens: vec![claim.token], scope: None })))
-    }
-
-    fn end_transaction(server: Server, verdict: Verdict) -> &'static str {
-        match verdict {
-            Verdict::Commit if server == Server::MariaDb => sql::COMMIT_ON_MARIADB,
-            Verdict::Commit => sql::COMMIT,
-            Verdict::RollBack => sql::ROLLBACK,
-        }
     }
 
     async fn end_skipped(

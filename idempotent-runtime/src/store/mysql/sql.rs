@@ -17,27 +17,6 @@ const DISABLE_AUTOCOMMIT: &str = "SET @idempotent_autocommit = @@autocommit, aut
 
 pub(super) const RESTORE_AUTOCOMMIT: &str = "SET autocommit = coalesce(@idempotent_autocommit, 1)";
 
-pub(super) const COMMIT: &str = "
-    RELEASE SAVEPOINT idempotent_claim;
-    COMMIT;
-    SET autocommit = coalesce(@idempotent_autocommit, 1);
-    SELECT _ascii'idempotent_claim'";
-
-/// MariaDB replies once for a whole block, which is faster than a reply for each statement.
-pub(super) const COMMIT_ON_MARIADB: &str = "
-    BEGIN NOT ATOMIC
-        RELEASE SAVEPOINT idempotent_claim;
-        COMMIT;
-        SET autocommit = coalesce(@idempotent_autocommit, 1);
-    END;
-    SELECT _ascii'idempotent_claim'";
-
-pub(super) const ROLLBACK: &str = "
-    RELEASE SAVEPOINT idempotent_claim;
-    ROLLBACK;
-    SET autocommit = coalesce(@idempotent_autocommit, 1);
-    SELECT _ascii'idempotent_claim'";
-
 pub(super) const FETCH_CLAIM: &str = "
     SELECT consumer, sender, `key`, token, fingerprint, value FROM processed_messages FORCE INDEX (PRIMARY)
     WHERE consumer = CONVERT(? USING ascii) AND sender = CONVERT(? USING ascii) AND `key` = CONVERT(? USING ascii)";
@@ -83,7 +62,7 @@ pub(super) fn begin(isolation: Option<Isolation>) -> String {
 pub(super) fn begin_and_insert_on_mariadb(options: BeginOptions<'_>, claim: NewClaim<'_>) -> String {
     let begin = begin(options.isolation);
     let insert = insert_claim(claim);
-    format!("SET STATEMENT innodb_lock_wait_timeout = 0 FOR BEGIN NOT ATOMIC {begin}; {insert}; END")
+    format!("{begin}; SET STATEMENT innodb_lock_wait_timeout = 0 FOR {insert}")
 }
 
 /// Begins a transaction and inserts one claim. A duplicate makes the request fail, before it restores the lock wait.

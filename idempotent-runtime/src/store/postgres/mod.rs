@@ -19,9 +19,7 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor as _, FromRow, PgTransaction
 use self::bind::{bind_claim, bind_claims, bind_key, bind_positions, query_by_keys};
 use self::lock_wait::{fetch_bounded, lock_timeout};
 use super::errors::{ErrorClass, ErrorCodes as _};
-use super::interface::{
-    BeginOptions, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, Verdict, raw_values,
-};
+use super::interface::{BeginOptions, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, raw_values};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
 
@@ -29,6 +27,10 @@ const DECLARE_SENTINEL: &str = "DECLARE idempotent_claim NO SCROLL CURSOR FOR SE
 
 impl Store for Postgres {
     const CHECK_SENTINEL: &str = "MOVE 0 IN idempotent_claim";
+    // sqlx does not know that these end its transaction, and sends ROLLBACK with the pool's next ping. AND CHAIN gives
+    // it an empty transaction to end. Otherwise the server would log a warning.
+    const COMMIT: &str = "FETCH idempotent_claim; COMMIT AND CHAIN";
+    const ROLLBACK: &str = "FETCH idempotent_claim; ROLLBACK AND CHAIN";
     const RESET_TRANSACTION: &str = "ROLLBACK; BEGIN; SELECT 'idempotent_claim'";
 
     async fn identify(connection: &mut PgConnection) -> sqlx::Result<Server> {
@@ -54,15 +56,6 @@ impl Store for Postgres {
         let query = bind_claim(sqlx::query(sql::INSERT_CLAIM).bind(lock_timeout(options.lock_wait)), &claim);
         let row = query.fetch_optional(&mut *transaction).await?;
         Ok((transaction, Some(decode_inserted(row.as_slice())?)))
-    }
-
-    /// sqlx does not know that these end its transaction, and sends ROLLBACK with the pool's next ping. AND CHAIN gives
-    /// it an empty transaction to end. Otherwise the server would log a warning.
-    fn end_transaction(_server: Server, verdict: Verdict) -> &'static str {
-        match verdict {
-            Verdict::Commit => "FETCH idempotent_claim; COMMIT AND CHAIN",
-            Verdict::RollBack => "FETCH idempotent_claim; ROLLBACK AND CHAIN",
-        }
     }
 
     /// Does nothing: dropping the transaction has queued a ROLLBACK, and PostgreSQL flushes a commit before showing it.

@@ -14,13 +14,13 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Row as _, Sqlite, Sqli
 
 use self::errors::{SQLITE_ERROR, primary_code};
 use self::sql::cacheable_chunks;
-use super::interface::{
-    BeginOptions, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, Verdict, raw_values,
-};
+use super::interface::{BeginOptions, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, raw_values};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
 
 impl Store for Sqlite {
+    const COMMIT: &str = "RELEASE idempotent_claim; COMMIT; SELECT 'idempotent_claim'";
+    const ROLLBACK: &str = "RELEASE idempotent_claim; ROLLBACK; SELECT 'idempotent_claim'";
     // ROLLBACK fails outside a transaction, so the savepoint begins one.
     const RESET_TRANSACTION: &str = "SAVEPOINT idempotent_claim; ROLLBACK; SELECT 'idempotent_claim'";
 
@@ -51,13 +51,6 @@ impl Store for Sqlite {
     async fn protect(connection: &mut SqliteConnection) -> sqlx::Result<()> {
         std::mem::forget(connection.begin().await?);
         sqlx::query(Self::CHECK_SENTINEL).execute(connection).await.map(drop)
-    }
-
-    fn end_transaction(_server: Server, verdict: Verdict) -> &'static str {
-        match verdict {
-            Verdict::Commit => "RELEASE idempotent_claim; COMMIT; SELECT 'idempotent_claim'",
-            Verdict::RollBack => "RELEASE idempotent_claim; ROLLBACK; SELECT 'idempotent_claim'",
-        }
     }
 
     /// Dropping the transaction has queued the rollback. The ping shows that sqlx's worker thread is alive: after it has

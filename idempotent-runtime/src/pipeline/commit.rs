@@ -9,7 +9,7 @@ use super::nesting::Witness;
 use crate::error::Error;
 use crate::store::errors::ErrorClass;
 use crate::store::guard::Cleanup;
-use crate::store::interface::Store;
+use crate::store::interface::{Condition, Store};
 use crate::store::rows::{NewClaim, NewPosition, NewValue};
 use crate::store::timeout::with_timeout;
 
@@ -46,8 +46,7 @@ impl<DB: Store> Claimed<'_, DB> {
             }
         };
 
-        let Err(error) = with_timeout(DB::execute_checked(&mut self.transaction, sql)).await else {
-            self.cleanup.is_clean = !delivery.work.needs_recovery;
+        let Err(error) = self.end(delivery, sql).await else {
             return Ok(());
         };
         if is_transaction_lost::<DB>(&error) {
@@ -61,14 +60,22 @@ impl<DB: Store> Claimed<'_, DB> {
     }
 
     async fn roll_back(&mut self, delivery: &mut Delivery<'_>) -> sqlx::Result<()> {
-        let Err(error) = with_timeout(DB::execute_checked(&mut self.transaction, DB::ROLLBACK)).await else {
-            self.cleanup.is_clean = !delivery.work.needs_recovery;
+        let Err(error) = self.end(delivery, DB::ROLLBACK).await else {
             return Ok(());
         };
         if is_transaction_lost::<DB>(&error) && self.inspect_lost(delivery, &error, Verdict::RollBack).await? {
             return Err(Error::TransactionLost { consumer: delivery.consumer(), claim_kept: true }.into());
         }
         // The guard rolls back or closes the connection.
+        Ok(())
+    }
+
+    /// Sends the transaction's last request.
+    async fn end(&mut self, delivery: &Delivery<'_>, sql: &str) -> sqlx::Result<()> {
+        with_timeout(DB::execute_checked(&mut self.transaction, sql)).await?;
+        if !delivery.work.needs_recovery {
+            self.cleanup.condition = Condition::Clean;
+        }
         Ok(())
     }
 

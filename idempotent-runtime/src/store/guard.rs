@@ -5,7 +5,7 @@ use sqlx::{Connection as _, Pool};
 use tokio::time::{Instant, timeout};
 
 use super::errors::ErrorClass;
-use super::interface::Store;
+use super::interface::{Condition, Store};
 use super::timeout::{CLEANUP_TIMEOUT, RETRY_TIMEOUT, with_timeout};
 
 /// A pooled connection that is recovered or closed on drop, unless it was marked clean.
@@ -22,8 +22,7 @@ pub(crate) struct ConnectionGuard<DB: Store> {
 /// What a connection needs before the pool can reuse it.
 #[derive(Default)]
 pub(crate) struct Cleanup {
-    /// It needs nothing.
-    pub(crate) is_clean: bool,
+    pub(crate) condition: Condition,
     /// SQL that restores a setting. See [`Store::begin`].
     pub(crate) undo: Option<String>,
 }
@@ -46,7 +45,7 @@ impl<DB: Store> ConnectionGuard<DB> {
 
     /// Returns the connection to the pool as it is.
     pub(crate) fn release(mut self) {
-        self.cleanup.is_clean = true;
+        self.cleanup.condition = Condition::Clean;
     }
 
     /// Returns whether `error` came from a dead connection, in which case another connection may work.
@@ -60,35 +59,28 @@ impl<DB: Store> ConnectionGuard<DB> {
 
     /// Ends a failed claim attempt in the background, and then returns the connection to the pool.
     pub(crate) fn abandon(mut self) {
-        tokio::spawn(async move {
-            let has_ended = with_timeout(DB::abandon(self.connection())).await.is_ok();
-            let (connection, cleanup) = self.split();
-            if has_ended && restore_settings::<DB>(connection, cleanup.undo.clone()).await {
-                self.release();
-            }
-        });
+        self.cleanup.condition = Condition::ClaimFailed;
     }
 }
 
 impl<DB: Store> Drop for ConnectionGuard<DB> {
     fn drop(&mut self) {
-        if !self.cleanup.is_clean
+        if self.cleanup.condition != Condition::Clean
             && let Some(connection) = self.connection.take()
         {
-            tokio::spawn(recover_or_close(connection, self.cleanup.undo.take()));
+            tokio::spawn(recover_or_close(connection, std::mem::take(&mut self.cleanup)));
         }
     }
 }
 
-/// Runs [`Cleanup::undo`], and returns whether the connection has its settings back.
-async fn restore_settings<DB: Store>(connection: &mut DB::Connection, undo: Option<String>) -> bool {
-    let Some(sql) = undo else { return true };
-    with_timeout(DB::execute(connection, &sql)).await.is_ok()
-}
-
-async fn recover_or_close<DB: Store>(mut connection: PoolConnection<DB>, undo: Option<String>) {
-    let is_reusable =
-        async { DB::recover(&mut connection).await && restore_settings::<DB>(&mut connection, undo).await };
+async fn recover_or_close<DB: Store>(mut connection: PoolConnection<DB>, cleanup: Cleanup) {
+    let is_reusable = async {
+        let has_recovered = DB::recover(&mut connection, cleanup.condition).await;
+        match &cleanup.undo {
+            Some(sql) if has_recovered => DB::execute(&mut connection, sql).await.is_ok(),
+            _ => has_recovered,
+        }
+    };
     if timeout(CLEANUP_TIMEOUT, is_reusable).await != Ok(true) {
         connection.close_on_drop();
     }

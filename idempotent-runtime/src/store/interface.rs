@@ -47,6 +47,17 @@ pub(crate) struct BeginOptions<'a> {
     pub(crate) claim: Option<NewClaim<'a>>,
 }
 
+/// The state in which a delivery leaves its connection.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Condition {
+    /// The pool can reuse it as it is.
+    Clean,
+    /// Claiming failed with an error. Every reply was read, and the handler never had the connection.
+    ClaimFailed,
+    #[default]
+    Unknown,
+}
+
 /// The savepoint of a joined delivery.
 #[derive(Default)]
 pub(crate) struct Savepoint {
@@ -128,13 +139,8 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
         rejected: Option<NewClaim<'_>>,
     ) -> impl Reply<bool>;
 
-    /// Ends a transaction in which the handler never ran.
-    fn abandon(connection: &mut Self::Connection) -> impl Reply<()> {
-        Self::execute_checked(connection, Self::RESET_TRANSACTION)
-    }
-
     /// Waits for a cancelled or failed delivery to end on the server. Returns whether the connection can be reused.
-    fn recover(connection: &mut Self::Connection) -> impl Future<Output = bool> + Send;
+    fn recover(connection: &mut Self::Connection, condition: Condition) -> impl Future<Output = bool> + Send;
 
     /// Creates a savepoint in the caller's transaction. Returns `None` if there is no usable transaction.
     fn create_savepoint(connection: &mut Self::Connection, name: &str) -> impl Reply<Option<Savepoint>>;

@@ -19,7 +19,7 @@ use sqlx::{
 use self::lock_wait::{RESTORE_SESSION, fetch_bounded};
 use super::errors::ErrorCodes as _;
 use super::interface::{
-    BeginOptions, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, raw_values, to_text,
+    BeginOptions, Condition, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, raw_values, to_text,
 };
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
@@ -83,8 +83,11 @@ impl Store for MySql {
         }
     }
 
-    /// Always returns `false`: sqlx can misread a connection after a statement was cancelled while being prepared.
-    async fn recover(connection: &mut MySqlConnection) -> bool {
+    async fn recover(connection: &mut MySqlConnection, condition: Condition) -> bool {
+        if condition == Condition::ClaimFailed {
+            return Self::execute_checked(connection, Self::RESET_TRANSACTION).await.is_ok();
+        }
+        // sqlx can misread a connection after a statement was cancelled while being prepared.
         let _ = connection.ping().await;
         false
     }

@@ -19,7 +19,9 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor as _, FromRow, PgTransaction
 use self::bind::{bind_claim, bind_claims, bind_key, bind_positions, query_by_keys};
 use self::lock_wait::{fetch_bounded, lock_timeout};
 use super::errors::{ErrorClass, ErrorCodes as _};
-use super::interface::{BeginOptions, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, raw_values};
+use super::interface::{
+    BeginOptions, Condition, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, raw_values,
+};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
 
@@ -63,12 +65,7 @@ impl Store for Postgres {
         Ok(true)
     }
 
-    /// Does nothing: dropping the transaction has queued a ROLLBACK.
-    async fn abandon(_connection: &mut PgConnection) -> sqlx::Result<()> {
-        Ok(())
-    }
-
-    async fn recover(connection: &mut PgConnection) -> bool {
+    async fn recover(connection: &mut PgConnection, _condition: Condition) -> bool {
         // With the BEGIN, the ROLLBACK has a transaction to end in any case. A read-only connection returns no row and
         // is closed, so that the pool can reconnect to the new primary.
         let sql = "BEGIN; ROLLBACK; SELECT 'idempotent_claim' WHERE current_setting('transaction_read_only') = 'off'";

@@ -14,7 +14,9 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Row as _, Sqlite, Sqli
 
 use self::errors::{SQLITE_ERROR, primary_code};
 use self::sql::cacheable_chunks;
-use super::interface::{BeginOptions, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, raw_values};
+use super::interface::{
+    BeginOptions, Condition, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, raw_values,
+};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
 
@@ -59,9 +61,9 @@ impl Store for Sqlite {
         connection.ping().await.map(|()| true)
     }
 
-    async fn recover(connection: &mut SqliteConnection) -> bool {
+    async fn recover(connection: &mut SqliteConnection, _condition: Condition) -> bool {
         // Beginning and dropping a transaction resets sqlx's count of levels.
-        Self::abandon(connection).await.is_ok()
+        Self::execute_checked(connection, Self::RESET_TRANSACTION).await.is_ok()
             && connection.begin().await.is_ok()
             && matches!(sqlx::query_scalar("PRAGMA query_only").fetch_one(connection).await, Ok(false))
     }

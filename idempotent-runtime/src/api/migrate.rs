@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 use super::renames::warn_about_renames;
 use crate::database::Database;
 use crate::store::guard::{ConnectionGuard, read};
+use crate::store::interface::Server;
 use crate::store::schema::tables::{SchemaMismatch, State, Tables, not_migrated};
 use crate::store::schema::watchdog::while_active;
 use crate::store::timeout::with_timeout;
@@ -148,13 +149,18 @@ async fn try_migrate<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) -> sql
 
 async fn run_migration<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) -> sqlx::Result<()> {
     let mut guard = ConnectionGuard::acquire(pool).await?;
-    let session = with_timeout(DB::run_script(guard.connection(), DB::BEGIN_MIGRATION)).await?.concat().pop();
-    while_active(pool, session, apply_and_commit::<DB>(guard.connection(), schema)).await?;
+    let server = with_timeout(DB::identify(guard.connection())).await?;
+    let session = with_timeout(DB::run_script(guard.connection(), &DB::begin_migration(server))).await?.concat().pop();
+    while_active(pool, session, apply_and_commit::<DB>(guard.connection(), server, schema)).await?;
     guard.release();
     Ok(())
 }
 
-async fn apply_and_commit<DB: Database>(connection: &mut DB::Connection, schema: Option<&str>) -> sqlx::Result<()> {
+async fn apply_and_commit<DB: Database>(
+    connection: &mut DB::Connection,
+    server: Server,
+    schema: Option<&str>,
+) -> sqlx::Result<()> {
     if let Some(schema) = schema {
         DB::create_schema(connection, schema).await?;
     }
@@ -175,7 +181,7 @@ async fn apply_and_commit<DB: Database>(connection: &mut DB::Connection, schema:
     if !tables.claims.has_expiry_index {
         DB::create_expiry_index(connection).await?;
     }
-    DB::run_script(connection, DB::END_MIGRATION).await.map(drop)
+    DB::run_script(connection, &DB::end_migration(server)).await.map(drop)
 }
 
 /// Finds the tables, and fails if either is foreign. The connection must be in a transaction if `schema` is given.

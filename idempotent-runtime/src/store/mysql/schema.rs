@@ -7,6 +7,7 @@ use sqlx::error::DatabaseError;
 use sqlx::mysql::MySqlDatabaseError;
 use sqlx::{MySql, MySqlConnection};
 
+use crate::store::interface::Server;
 use crate::store::schema::interface::Schema;
 
 const UPGRADE_FORMAT_1: &str = include_str!("../../../migrations/mysql/0002_upgrade_format_1.sql");
@@ -28,21 +29,6 @@ impl Schema for MySql {
         SELECT table_name, 'expiry_index', index_name FROM information_schema.statistics
         WHERE table_schema = database() AND table_name = 'processed_messages' AND index_name = 'expires_at'";
 
-    // - DDL that waits for a table lock blocks every later delivery, so it gives up after two seconds and is retried.
-    // - The SQL files build statements from literals, which some character sets cannot hold.
-    // - MariaDB, which alone reads `/*M! */`, would apply the application's statement time limit to DDL.
-    // After an error the connection is closed, so these settings never reach the pool.
-    const BEGIN_MIGRATION: &str = "
-        SET @idempotent_ddl_wait = @@lock_wait_timeout, lock_wait_timeout = 2,
-            @idempotent_collation = @@collation_connection, collation_connection = utf8mb4_general_ci
-            /*M! , @idempotent_time_limit = @@max_statement_time, max_statement_time = 0 */;
-        SELECT connection_id()";
-
-    const END_MIGRATION: &str = "
-        COMMIT;
-        SET lock_wait_timeout = @idempotent_ddl_wait, collation_connection = @idempotent_collation
-            /*M! , max_statement_time = @idempotent_time_limit */";
-
     const CREATE_TABLES: &str = include_str!("../../../migrations/mysql/0001_create_tables.sql");
 
     // The server skips through the index by itself.
@@ -60,6 +46,27 @@ impl Schema for MySql {
             FROM information_schema.tables
             WHERE table_schema = database() AND table_type IN ('BASE TABLE', 'SYSTEM VERSIONED')
         ) AS listed";
+
+    // - DDL that waits for a table lock blocks every later delivery, so it gives up after two seconds and is retried.
+    // - The SQL files build statements from literals, which some character sets cannot hold.
+    // - MariaDB would apply the application's statement time limit to DDL.
+    // After an error the connection is closed, so these settings never reach the pool.
+    fn begin_migration(server: Server) -> String {
+        const BEGIN: &str = "
+            SET @idempotent_ddl_wait = @@lock_wait_timeout, lock_wait_timeout = 2;
+            SET @idempotent_collation = @@collation_connection, collation_connection = utf8mb4_general_ci;
+            SELECT connection_id()";
+        const LIFT_LIMIT: &str = "SET @idempotent_time_limit = @@max_statement_time, max_statement_time = 0";
+        if server == Server::MariaDb { format!("{LIFT_LIMIT}; {BEGIN}") } else { BEGIN.to_owned() }
+    }
+
+    fn end_migration(server: Server) -> String {
+        const END: &str = "
+            COMMIT;
+            SET lock_wait_timeout = @idempotent_ddl_wait, collation_connection = @idempotent_collation";
+        const RESTORE_LIMIT: &str = "SET max_statement_time = @idempotent_time_limit";
+        if server == Server::MariaDb { format!("{END}; {RESTORE_LIMIT}") } else { END.to_owned() }
+    }
 
     async fn upgrade_format_1(connection: &mut MySqlConnection) -> sqlx::Result<()> {
         Self::run_script(connection, UPGRADE_FORMAT_1).await.map(drop)

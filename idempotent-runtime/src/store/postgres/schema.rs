@@ -3,10 +3,25 @@
 use sqlx::error::DatabaseError;
 use sqlx::{PgConnection, Postgres};
 
+use crate::store::interface::Server;
 use crate::store::schema::interface::{Schema, quote_identifier};
 
 const UPGRADE_FORMAT_1: &str = include_str!("../../../migrations/postgres/0002_upgrade_format_1.sql");
 const CREATE_EXPIRY_INDEX: &str = include_str!("../../../migrations/postgres/0003_create_expiry_index.sql");
+
+// - READ COMMITTED shows what the previous holder of the advisory lock has created.
+// - DDL that waits for a table lock blocks every later delivery, so it gives up after a second and is retried.
+// - The application's time limits are meant for its queries. `transaction_timeout` exists since PostgreSQL 17.
+// - The idle timeout releases the locks if this process vanishes.
+const BEGIN_MIGRATION: &str = "
+    BEGIN ISOLATION LEVEL READ COMMITTED;
+    DO $$ BEGIN
+        PERFORM set_config('lock_timeout', '1s', true);
+        PERFORM set_config('statement_timeout', '0', true);
+        PERFORM set_config('transaction_timeout', '0', true) WHERE current_setting('transaction_timeout', true) <> '0';
+        PERFORM set_config('idle_in_transaction_session_timeout', '1min', true);
+    END $$;
+    SELECT pg_backend_pid() FROM pg_advisory_xact_lock(hashtext('processed_messages'))";
 
 impl Schema for Postgres {
     const DESCRIBE_TABLES: &str = "
@@ -34,22 +49,6 @@ impl Schema for Postgres {
         ) AS properties (property, value)
         WHERE class.oid IN (to_regclass('processed_messages'), to_regclass('processed_messages_positions'))";
 
-    // - READ COMMITTED shows what the previous holder of the advisory lock has created.
-    // - DDL that waits for a table lock blocks every later delivery, so it gives up after a second and is retried.
-    // - The application's time limits are meant for its queries. `transaction_timeout` exists since PostgreSQL 17.
-    // - The idle timeout releases the locks if this process vanishes.
-    const BEGIN_MIGRATION: &str = "
-        BEGIN ISOLATION LEVEL READ COMMITTED;
-        DO $$ BEGIN
-            PERFORM set_config('lock_timeout', '1s', true);
-            PERFORM set_config('statement_timeout', '0', true);
-            PERFORM set_config('transaction_timeout', '0', true) WHERE current_setting('transaction_timeout', true) <> '0';
-            PERFORM set_config('idle_in_transaction_session_timeout', '1min', true);
-        END $$;
-        SELECT pg_backend_pid() FROM pg_advisory_xact_lock(hashtext('processed_messages'))";
-
-    const END_MIGRATION: &str = "COMMIT";
-
     const CREATE_TABLES: &str = include_str!("../../../migrations/postgres/0001_create_tables.sql");
 
     // Unlike `state`, the wait event does not depend on `track_activities`.
@@ -62,6 +61,10 @@ impl Schema for Postgres {
         SELECT format('%I.%I', schemaname, tablename), format('SELECT * FROM %I.%I', schemaname, tablename)
         FROM pg_tables
         WHERE schemaname !~ '^pg_' AND schemaname <> 'information_schema'";
+
+    fn begin_migration(_server: Server) -> String {
+        BEGIN_MIGRATION.to_owned()
+    }
 
     async fn upgrade_format_1(connection: &mut PgConnection) -> sqlx::Result<()> {
         Self::run_script(connection, UPGRADE_FORMAT_1).await.map(drop)

@@ -2,7 +2,7 @@
 
 use sqlx::error::DatabaseError;
 
-use crate::store::interface::{Reply, Store, to_text};
+use crate::store::interface::{Reply, Server, Store, to_text};
 
 /// The schema operations of one database.
 ///
@@ -18,12 +18,6 @@ pub(crate) trait Schema: Store {
     /// | `view` | present if the table is a view, whose keys and indexes are unknown |
     /// | `other_schema`, `current_schema` | present if the table was found outside the current schema |
     const DESCRIBE_TABLES: &'static str;
-
-    /// Prepares the connection for DDL. On a server, it returns one row, which holds the session's id.
-    const BEGIN_MIGRATION: &'static str;
-
-    /// Commits, and restores the connection's settings.
-    const END_MIGRATION: &'static str;
 
     /// Creates the tables that are missing from the current schema.
     const CREATE_TABLES: &'static str;
@@ -58,6 +52,14 @@ pub(crate) trait Schema: Store {
             let rows = Self::fetch_raw(connection, sql).await?;
             Ok(rows.into_iter().map(|row| row.into_iter().map(to_text).collect()).collect())
         }
+    }
+
+    /// Returns the SQL that prepares a connection for DDL. On a server, it selects the session's id.
+    fn begin_migration(server: Server) -> String;
+
+    /// Returns the SQL that commits, and restores the connection's settings.
+    fn end_migration(_server: Server) -> String {
+        "COMMIT".to_owned()
     }
 
     fn upgrade_format_1(connection: &mut Self::Connection) -> impl Reply<()>;

@@ -3,6 +3,7 @@
 use sqlx::error::DatabaseError;
 use sqlx::{Sqlite, SqliteConnection};
 
+use crate::store::interface::Server;
 use crate::store::schema::interface::{Schema, quote_identifier};
 
 const UPGRADE_FORMAT_1: &str = include_str!("../../../migrations/sqlite/0002_upgrade_format_1.sql");
@@ -32,10 +33,6 @@ impl Schema for Sqlite {
         UNION ALL
         SELECT table_name, 'expiry_index', index_name FROM indexed_columns WHERE seqno = 0 AND name = 'expires_at'";
 
-    const BEGIN_MIGRATION: &str = "BEGIN IMMEDIATE";
-
-    const END_MIGRATION: &str = "COMMIT";
-
     const CREATE_TABLES: &str = include_str!("../../../migrations/sqlite/0001_create_tables.sql");
 
     const ACTIVE_SESSIONS: Option<&str> = None;
@@ -46,6 +43,10 @@ impl Schema for Sqlite {
         SELECT name, printf('SELECT * FROM main."%w"', name)
         FROM sqlite_schema
         WHERE type = 'table' AND name NOT GLOB 'sqlite_*'"#;
+
+    fn begin_migration(_server: Server) -> String {
+        "BEGIN IMMEDIATE".to_owned()
+    }
 
     /// Rebuilds the tables, and carries their indexes and triggers over, which the SQL file alone cannot do.
     async fn upgrade_format_1(connection: &mut SqliteConnection) -> sqlx::Result<()> {

@@ -193,7 +193,7 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
     /// Reads the database's clock, in microseconds since 1970.
     fn now(connection: &mut Self::Connection) -> impl Reply<i64>;
 
-    /// Sends unprepared statements in one request, and returns their rows, whatever the types of their columns.
+    /// Sends statements in one request, and returns their rows, whatever the types of their columns.
     fn fetch_raw(connection: &mut Self::Connection, sql: &str) -> impl Reply<Vec<Vec<RawValue>>>;
 
     /// Sends statements in one request, and returns their last value. It is empty if there is none.

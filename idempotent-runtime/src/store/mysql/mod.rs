@@ -101,11 +101,11 @@ impl Store for MySql {
             result => result?,
         };
         let row = rows.first().ok_or(sqlx::Error::RowNotFound)?;
-        let database = sql::literal(&to_text(row.try_get_unchecked(1)?));
+        let database = to_text(row.try_get_unchecked(1)?);
         Ok(Some(Savepoint {
             server: server(row.try_get_unchecked(0)?),
             release,
-            find_hidden_work: Some(format!("SELECT 1 FROM DUAL WHERE hex(database()) <> {database}")),
+            find_hidden_work: Some(format!("SELECT 1 FROM DUAL WHERE hex(database()) <> {}", sql::literal(&database))),
         }))
     }
 

@@ -2,6 +2,7 @@
 //!
 //! A request of several statements cannot have parameters, so most of these contain their values as literals.
 
+use std::fmt::{self, Display};
 use std::time::Duration;
 
 use super::lock_wait::{RESTORE_SESSION, limit_session};
@@ -52,7 +53,7 @@ pub(super) fn purge(server: Server) -> String {
 }
 
 pub(super) fn begin(isolation: Option<Isolation>) -> String {
-    format!("{DISABLE_AUTOCOMMIT}; {}", start_transaction(isolation))
+    [DISABLE_AUTOCOMMIT, &start_transaction(isolation)].join("; ")
 }
 
 /// Begins a transaction and inserts one claim. A duplicate makes the request fail.
@@ -61,8 +62,7 @@ pub(super) fn begin(isolation: Option<Isolation>) -> String {
 /// gap around it, and messages with neighbouring keys would wait for its handler.
 pub(super) fn begin_and_insert_on_mariadb(options: BeginOptions<'_>, claim: NewClaim<'_>) -> String {
     let begin = begin(options.isolation);
-    let insert = insert_claim(claim);
-    format!("{begin}; SET STATEMENT innodb_lock_wait_timeout = 0 FOR {insert}")
+    format!("{begin}; SET STATEMENT innodb_lock_wait_timeout = 0 FOR INSERT {}", into_claims(&[claim]))
 }
 
 /// Begins a transaction and inserts one claim. A duplicate makes the request fail, before it restores the lock wait.
@@ -115,8 +115,8 @@ pub(super) fn delete(Table { name, name_column }: Table, keys: &[PrimaryKey<'_>]
 }
 
 pub(super) fn upsert_positions(positions: &[NewPosition<'_>], on_conflict: OnConflict) -> String {
-    let rows = row_list(positions, |NewPosition { primary_key, number, token, .. }| {
-        format!("{}, {number}, {token}, UTC_TIMESTAMP(6)", key_literals(*primary_key))
+    let rows = row_list(positions, |sql, NewPosition { primary_key, number, token, .. }| {
+        write!(sql, "{}, {number}, {token}, UTC_TIMESTAMP(6)", key_literals(*primary_key))
     });
     let assignments = match on_conflict {
         OnConflict::Keep => "number = number",
@@ -147,8 +147,9 @@ pub(super) fn fetch_latest_positions(positions: &[NewPosition<'_>]) -> String {
     )
 }
 
-fn into_claims(claims: &[NewClaim<'_>]) -> String {
-    let rows = row_list(claims, |NewClaim { primary_key, token, fingerprint, retention, occurred_at }| {
+fn into_claims(claims: &[NewClaim<'_>]) -> impl Display {
+    const TABLE: &str = "processed_messages (consumer, sender, `key`, processed_at, expires_at, token, fingerprint)";
+    let rows = row_list(claims, |sql, NewClaim { primary_key, token, fingerprint, retention, occurred_at }| {
         let key = key_literals(*primary_key);
         let fingerprint = fingerprint.map_or("NULL".to_owned(), |bytes| format!("X'{}'", to_hex(bytes)));
         let start = match occurred_at {
@@ -157,31 +158,37 @@ fn into_claims(claims: &[NewClaim<'_>]) -> String {
             }
             None => "UTC_TIMESTAMP(6)",
         };
-        format!("{key}, UTC_TIMESTAMP(6), {start} + INTERVAL {retention} MICROSECOND, {token}, {fingerprint}")
+        write!(sql, "{key}, UTC_TIMESTAMP(6), {start} + INTERVAL {retention} MICROSECOND, {token}, {fingerprint}")
     });
-    format!(
-        "INTO processed_messages (consumer, sender, `key`, processed_at, expires_at, token, fingerprint) VALUES {rows}"
-    )
+    fmt::from_fn(move |sql| write!(sql, "INTO {TABLE} VALUES {rows}"))
 }
 
-fn key_list(keys: &[PrimaryKey<'_>]) -> String {
-    row_list(keys, |key| key_literals(*key))
+fn key_list(keys: &[PrimaryKey<'_>]) -> impl Display {
+    row_list(keys, |sql, key| key_literals(*key).fmt(sql))
 }
 
 /// Formats rows as `(a, b), (c, d)`.
-fn row_list<R>(rows: &[R], columns: impl Fn(&R) -> String) -> String {
-    format!("({})", rows.iter().map(columns).collect::<Vec<_>>().join("), ("))
+fn row_list<R>(rows: &[R], columns: impl Fn(&mut fmt::Formatter<'_>, &R) -> fmt::Result) -> impl Display {
+    fmt::from_fn(move |sql| {
+        for (index, row) in rows.iter().enumerate() {
+            sql.write_str(if index == 0 { "(" } else { "), (" })?;
+            columns(sql, row)?;
+        }
+        sql.write_str(")")
+    })
 }
 
-pub(super) fn key_literals(key: PrimaryKey<'_>) -> String {
-    [key.consumer, key.sender, key.name].map(literal).join(", ")
+pub(super) fn key_literals(key: PrimaryKey<'_>) -> impl Display {
+    fmt::from_fn(move |sql| write!(sql, "{}, {}, {}", literal(key.consumer), literal(key.sender), literal(key.name)))
 }
 
 /// Quotes ASCII text. Escaping depends on `sql_mode`, so text that would need it is written in hexadecimal instead.
-pub(super) fn literal(text: &str) -> String {
-    if text.contains(['\'', '\\']) {
-        format!("_ascii X'{}'", to_hex(text.as_bytes()))
-    } else {
-        format!("_ascii'{text}'")
-    }
+pub(super) fn literal(text: &str) -> impl Display {
+    fmt::from_fn(move |sql| {
+        if text.contains(['\'', '\\']) {
+            write!(sql, "_ascii X'{}'", to_hex(text.as_bytes()))
+        } else {
+            write!(sql, "_ascii'{text}'")
+        }
+    })
 }

@@ -165,7 +165,9 @@ impl Store for Sqlite {
     }
 
     async fn fetch_raw(connection: &mut SqliteConnection, sql: &str) -> sqlx::Result<Vec<Vec<RawValue>>> {
-        sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(connection).await?.iter().map(raw_values::<_, Vec<u8>>).collect()
+        let is_frequent = [Self::COMMIT, Self::ROLLBACK, Self::CHECK_SENTINEL].contains(&sql);
+        let query = sqlx::query(AssertSqlSafe(sql)).persistent(is_frequent);
+        query.fetch_all(connection).await?.iter().map(raw_values::<_, Vec<u8>>).collect()
     }
 }
 

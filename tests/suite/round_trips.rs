@@ -115,5 +115,6 @@ async fn a_batch_adds_none_for_each_message() {
         assert!(deliver_batch(pool, claims, async |_, _| OK).await.unwrap().iter().all(Result::is_ok));
     };
     let round_trips = count(&world, batch).await;
-    assert!(round_trips <= 12, "{round_trips}");
+    // Citus needs the most.
+    assert!(round_trips <= 13, "{round_trips}");
 }

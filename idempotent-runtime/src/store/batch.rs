@@ -28,11 +28,11 @@ pub(crate) enum Checking {
 pub(crate) struct Boundaries {
     /// Follows each message, and fails if the sentinel is missing. With `None`, nothing is sent between messages.
     pub(crate) after_each: Option<String>,
-    /// Precedes the commit. It restores the settings.
+    /// Precedes the commit. It restores the settings, and leaves the spare levels empty.
     pub(crate) after_all: String,
-    /// Whether to run the handlers in a nested transaction. If a handler leaves the transaction aborted, the next one's
+    /// How many nested transactions to run the handlers in. If a handler leaves the transaction aborted, the next one's
     /// `begin()` fails, and sqlx rolls back one level too many. With none to spare, its writes would autocommit.
-    pub(crate) has_spare_level: bool,
+    pub(crate) spare_levels: usize,
 }
 
 /// How one database shares a transaction between messages.

@@ -32,6 +32,25 @@ async fn nested_transactions_after_an_aborting_message_never_commit_by_themselve
     assert_eq!(world.effects().await, 5);
 }
 
+/// The error of the abandoned statement makes one more `begin()` fail.
+#[tokio::test]
+async fn an_abandoned_statement_after_an_aborting_message_does_not_end_the_transaction() {
+    let world = World::new().await;
+    let results = deliver_batch(&world.pool, claims(2), async |tx, index| -> sqlx::Result<()> {
+        if index == 0 {
+            tx.execute("SELECT 1 / 0").await.unwrap_err();
+            return Ok(());
+        }
+        while drop_after(1, tx.execute("SELECT 1")).await.is_some() {}
+        for _ in 0..5 {
+            let _ = record_nested(tx).await;
+        }
+        Ok(())
+    });
+    assert_eq!(labels(&results.await.unwrap()), ["TransactionLost", "processed"]);
+    assert_eq!(world.effects().await, 5);
+}
+
 /// sqlx releases the savepoint and then rolls back to it, which finds any older savepoint with the same name.
 async fn cancel_nested_commit(tx: &mut Tx<'_>) -> sqlx::Result<()> {
     // Repeat until one is cancelled before its reply arrives.

@@ -32,7 +32,7 @@ pub(crate) struct GroupRun {
     contained: usize,
     /// Whether sqlx rolled the transaction back under a handler.
     was_ended_by_sqlx: bool,
-    /// Whether sqlx rolled back only the spare level, under a handler that then returned `Ok`.
+    /// Whether sqlx rolled back only spare levels, under a handler that then returned `Ok`.
     was_undone: bool,
     /// The offset of the message at which the pass stopped.
     suspect: Option<usize>,
@@ -97,7 +97,7 @@ impl GroupRun {
             self.obstacle = Some(Obstacle::Refused);
             return Err(self.lost());
         };
-        if boundaries.has_spare_level {
+        for _ in 0..boundaries.spare_levels {
             with_timeout(DB::TransactionManager::begin(connection, None)).await?;
         }
         self.boundaries = boundaries;
@@ -144,8 +144,9 @@ impl GroupRun {
             self.contained = self.started.len() - 1;
             return Err(self.lost());
         }
-        if self.boundaries.has_spare_level && !is_nested::<DB>(connection) {
-            self.was_undone = verdict == Verdict::Commit;
+        let (levels, spare_levels) = (nested_levels::<DB>(connection), self.boundaries.spare_levels);
+        if spare_levels > 0 && levels != spare_levels {
+            self.was_undone = levels < spare_levels && verdict == Verdict::Commit;
             return Err(self.lost());
         }
         pending?;
@@ -167,11 +168,11 @@ impl GroupRun {
         if self.obstacle == Some(Obstacle::Broken) {
             return Err(self.lost());
         }
-        let Boundaries { after_all, has_spare_level, .. } = &self.boundaries;
+        let Boundaries { after_all, spare_levels, .. } = &self.boundaries;
         let has_stopped = self.suspect.is_some();
         let mut result = Ok(());
-        // A transaction that needs a spare level may be aborted by now. Its rollback does the work of `after_all`.
-        if self.sharing != Sharing::Alone && !(has_stopped && *has_spare_level) {
+        // A transaction that needs spare levels may be aborted by now. Its rollback does the work of `after_all`.
+        if self.sharing != Sharing::Alone && !(has_stopped && *spare_levels > 0) {
             let reply = with_timeout(DB::execute(connection, &format!("{after_all}; SELECT {MARKER}"))).await;
             result = reply.and_then(|reply| expect_reply(&reply, MARKER));
             if result.as_ref().is_err_and(|error| DB::classify(error) == ErrorClass::Refused) {
@@ -184,12 +185,12 @@ impl GroupRun {
         {
             with_timeout(DB::execute(connection, unlock)).await?;
         }
-        if *has_spare_level && is_nested::<DB>(connection) {
-            if result.is_ok() && !has_stopped {
-                with_timeout(DB::TransactionManager::commit(connection)).await?;
-            } else {
-                with_timeout(DB::TransactionManager::rollback(connection)).await?;
-            }
+        // Unlike commits, these rollbacks share a round trip.
+        for _ in 0..nested_levels::<DB>(connection).min(*spare_levels) {
+            DB::TransactionManager::start_rollback(connection);
+        }
+        if *spare_levels > 0 {
+            with_timeout(drain(connection)).await?;
         }
         result
     }
@@ -246,8 +247,8 @@ impl GroupRun {
     }
 }
 
-fn is_nested<DB: BatchStore>(connection: &DB::Connection) -> bool {
-    DB::TransactionManager::get_transaction_depth(connection) > 1
+fn nested_levels<DB: BatchStore>(connection: &DB::Connection) -> usize {
+    DB::TransactionManager::get_transaction_depth(connection).saturating_sub(1)
 }
 
 /// Returns whether an error from claiming would be the same for any message.

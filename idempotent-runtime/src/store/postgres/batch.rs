@@ -1,6 +1,6 @@
 //! Shared transactions on PostgreSQL.
 
-use sqlx::{PgConnection, Postgres};
+use sqlx::{Executor as _, PgConnection, Postgres};
 
 use super::nested;
 use crate::store::batch::{BatchLock, BatchStore, Boundaries, CONTENTION_THRESHOLD, Checking};
@@ -30,15 +30,20 @@ impl BatchStore for Postgres {
 
     async fn share(connection: &mut PgConnection, checking: Checking) -> sqlx::Result<Option<Boundaries>> {
         let query = sqlx::query_as(PREPARE).bind(CONTENTION_THRESHOLD.as_millis().to_string());
-        let (can_defer, immediate, lift_limit): (bool, Option<String>, String) = query.fetch_one(connection).await?;
+        let (can_defer, immediate, lift_limit): (bool, Option<String>, String) =
+            query.fetch_one(&mut *connection).await?;
+        connection.execute(nested::BEGIN_GROUP).await?;
+
         let after_each = if can_defer {
             Some(check_constraints(immediate))
         } else {
             (checking == Checking::AfterEach).then(|| nested::CHECK_MESSAGE.to_owned())
         };
-        let after_all =
-            if after_each.is_some() { lift_limit } else { format!("{}; {lift_limit}", nested::CHECK_GROUP) };
-        Ok(Some(Boundaries { after_each, after_all, has_spare_level: true }))
+        let mut after_all = format!("{lift_limit}; {}", nested::EMPTY_SPARE_LEVELS);
+        if after_each.is_none() {
+            after_all = format!("{}; {after_all}", nested::CHECK_GROUP);
+        }
+        Ok(Some(Boundaries { after_each, after_all, spare_levels: nested::SPARE_LEVELS }))
     }
 }
 

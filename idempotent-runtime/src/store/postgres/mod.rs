@@ -44,13 +44,10 @@ impl Store for Postgres {
         options: BeginOptions<'_>,
         _undo: &mut Option<String>,
     ) -> sqlx::Result<(PgTransaction<'c>, Option<Inserted>)> {
-        let mut sql = match options.isolation {
+        let sql = match options.isolation {
             Some(level) => format!("BEGIN ISOLATION LEVEL {}; {DECLARE_SENTINEL}", level.as_sql()),
             None => format!("BEGIN; {DECLARE_SENTINEL}"),
         };
-        if options.is_shared {
-            sql = format!("{sql}; {}", nested::BEGIN_GROUP);
-        }
         let mut transaction = connection.begin_with(AssertSqlSafe(sql)).await?;
         let (Some(claim), Server::Standard) = (options.claim, options.lock_wait.server) else {
             return Ok((transaction, None));

@@ -6,12 +6,17 @@
 //!
 //! So a group commits only if no message has left a savepoint, or if it was checked after each message.
 //!
-//! The spare level is `_sqlx_savepoint_1`, so the handlers' nested transactions are `_sqlx_savepoint_2`.
+//! The spare levels take the first two names, so the handlers' nested transactions are `_sqlx_savepoint_3`.
 
-/// Precedes the spare level. It gives every rollback of sqlx a savepoint to find, and a cursor that shows when one did.
+/// In an aborted transaction, one `begin()` may get the error of an abandoned statement, and the next one that of the
+/// first. By then sqlx's rollbacks have made the transaction usable again.
+pub(super) const SPARE_LEVELS: usize = 2;
+
+/// Precedes the spare levels. It gives every rollback of sqlx a savepoint to find, and a cursor that shows when one did.
 pub(super) const BEGIN_GROUP: &str = "
     SAVEPOINT _sqlx_savepoint_1;
     SAVEPOINT _sqlx_savepoint_2;
+    SAVEPOINT _sqlx_savepoint_3;
     DECLARE idempotent_group NO SCROLL CURSOR FOR SELECT";
 
 /// Fails if a message has rolled back beyond its own start, because that closes the cursor.
@@ -22,10 +27,14 @@ pub(super) const CHECK_MESSAGE: &str = "
 /// Fails if a message has rolled back to the start of the group, or has left a savepoint.
 ///
 /// If none was left, the releases find the savepoints of [`BEGIN_GROUP`] and end every subtransaction.
-/// `pg_export_snapshot` is called only because it fails in a subtransaction. The last savepoint is for sqlx to release.
+/// `pg_export_snapshot` is called only because it fails in a subtransaction.
 pub(super) const CHECK_GROUP: &str = "
     CLOSE idempotent_group;
-    RELEASE _sqlx_savepoint_2;
+    RELEASE _sqlx_savepoint_3;
     RELEASE _sqlx_savepoint_1;
-    SELECT pg_export_snapshot();
-    SAVEPOINT _sqlx_savepoint_1";
+    SELECT pg_export_snapshot()";
+
+/// Gives the spare levels new savepoints, so that rolling them back undoes nothing.
+pub(super) const EMPTY_SPARE_LEVELS: &str = "
+    SAVEPOINT _sqlx_savepoint_1;
+    SAVEPOINT _sqlx_savepoint_2";

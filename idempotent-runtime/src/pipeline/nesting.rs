@@ -13,6 +13,7 @@ use std::task::{Context, Poll};
 use tracing::Span;
 
 use crate::claim::Claim;
+use crate::store::interface::Owner;
 
 thread_local! {
     static CURRENT: RefCell<Option<Arc<Frame>>> = const { RefCell::new(None) };
@@ -66,6 +67,10 @@ impl OpenJoin {
         let mut enclosing = std::iter::successors(frame.parent.as_ref(), |outer| outer.parent.as_ref());
         let owner = enclosing.find(|outer| outer.connection == frame.connection).cloned();
         Self { owner, consumer, token, has_returned: false }
+    }
+
+    pub(super) fn owner(&self) -> Owner {
+        if self.owner.is_some() { Owner::Handler } else { Owner::Application }
     }
 
     /// Writes the entry in the owner's frame.

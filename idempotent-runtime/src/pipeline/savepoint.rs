@@ -50,7 +50,8 @@ async fn claim_with_retries<DB: Store>(
     let wait = delivery.wait().unwrap_or(DEFAULT_WAIT);
     let start = Instant::now();
     loop {
-        let Some(savepoint) = with_timeout(DB::create_savepoint(connection, &name(delivery))).await? else {
+        let Some(savepoint) = with_timeout(DB::create_savepoint(connection, &name(delivery), join.owner())).await?
+        else {
             return Err(Error::NoTransaction { consumer: delivery.consumer() }.into());
         };
         let server = savepoint.server;

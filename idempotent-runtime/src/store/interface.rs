@@ -58,6 +58,14 @@ pub(crate) enum Condition {
     Unknown,
 }
 
+/// Who ends the transaction or savepoint around a joined delivery.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Owner {
+    Application,
+    /// Another delivery, which needs [`Savepoint::find_hidden_work`].
+    Handler,
+}
+
 /// The savepoint of a joined delivery.
 #[derive(Default)]
 pub(crate) struct Savepoint {
@@ -143,7 +151,7 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
     fn recover(connection: &mut Self::Connection, condition: Condition) -> impl Future<Output = bool> + Send;
 
     /// Creates a savepoint in the caller's transaction. Returns `None` if there is no usable transaction.
-    fn create_savepoint(connection: &mut Self::Connection, name: &str) -> impl Reply<Option<Savepoint>>;
+    fn create_savepoint(connection: &mut Self::Connection, name: &str, owner: Owner) -> impl Reply<Option<Savepoint>>;
 
     /// Ensures that when the caller's transaction commits, the commits it observed are durable too.
     fn sync_on_commit(_connection: &mut Self::Connection, _server: Server) -> impl Reply<()> {

@@ -19,7 +19,7 @@ use sqlx::{
 use self::lock_wait::{RESTORE_SESSION, fetch_bounded};
 use super::errors::ErrorCodes as _;
 use super::interface::{
-    BeginOptions, Condition, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, raw_values, to_text,
+    BeginOptions, Condition, Inserted, LockWait, Owner, RawValue, Savepoint, Scope, Server, Store, raw_values, to_text,
 };
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
@@ -92,7 +92,11 @@ impl Store for MySql {
         false
     }
 
-    async fn create_savepoint(connection: &mut MySqlConnection, name: &str) -> sqlx::Result<Option<Savepoint>> {
+    async fn create_savepoint(
+        connection: &mut MySqlConnection,
+        name: &str,
+        _owner: Owner,
+    ) -> sqlx::Result<Option<Savepoint>> {
         // Outside a transaction, SAVEPOINT succeeds and does nothing. Releasing it reveals that.
         let release = format!("RELEASE SAVEPOINT {name}");
         let sql = format!("SAVEPOINT {name}; {release}; SAVEPOINT {name}; SELECT version(), hex(database())");

@@ -20,7 +20,7 @@ use self::bind::{bind_claim, bind_claims, bind_key, bind_positions, query_by_key
 use self::lock_wait::{fetch_bounded, lock_timeout};
 use super::errors::{ErrorClass, ErrorCodes as _};
 use super::interface::{
-    BeginOptions, Condition, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, raw_values,
+    BeginOptions, Condition, Inserted, LockWait, Owner, RawValue, Savepoint, Scope, Server, Store, raw_values,
 };
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
@@ -69,15 +69,22 @@ impl Store for Postgres {
         Self::execute_checked(connection, sql).await.is_ok() && !connection.is_in_transaction()
     }
 
-    async fn create_savepoint(connection: &mut PgConnection, name: &str) -> sqlx::Result<Option<Savepoint>> {
-        // Unlike the savepoint, the cursor outlives the release of an outer savepoint. A rollback closes it.
-        let sql = format!("SAVEPOINT {name}; DECLARE {name} NO SCROLL CURSOR FOR SELECT; {}", citus::VERSION);
-        match Self::execute(connection, &sql).await {
-            Ok(version) => Ok(Some(Savepoint {
-                server: citus::server(&version),
-                release: format!("CLOSE {name}; RELEASE SAVEPOINT {name}"),
-                find_hidden_work: Some(format!("SELECT 1 FROM pg_cursors WHERE name = '{name}'")),
-            })),
+    async fn create_savepoint(
+        connection: &mut PgConnection,
+        name: &str,
+        owner: Owner,
+    ) -> sqlx::Result<Option<Savepoint>> {
+        let mut create = format!("SAVEPOINT {name}");
+        let mut release = format!("RELEASE SAVEPOINT {name}");
+        let mut find_hidden_work = None;
+        if owner == Owner::Handler {
+            // Unlike the savepoint, a cursor outlives the release of an outer savepoint. A rollback closes it.
+            create = format!("{create}; DECLARE {name} NO SCROLL CURSOR FOR SELECT");
+            release = format!("CLOSE {name}; {release}");
+            find_hidden_work = Some(format!("SELECT 1 FROM pg_cursors WHERE name = '{name}'"));
+        }
+        match Self::execute(connection, &format!("{create}; {}", citus::VERSION)).await {
+            Ok(version) => Ok(Some(Savepoint { server: citus::server(&version), release, find_hidden_work })),
             Err(error) => match Self::classify(&error) {
                 ErrorClass::NoTransaction | ErrorClass::TransactionAborted => Ok(None),
                 _ => Err(error),

@@ -15,7 +15,7 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Row as _, Sqlite, Sqli
 use self::errors::{SQLITE_ERROR, primary_code};
 use self::sql::cacheable_chunks;
 use super::interface::{
-    BeginOptions, Condition, Inserted, LockWait, RawValue, Savepoint, Scope, Server, Store, raw_values,
+    BeginOptions, Condition, Inserted, LockWait, Owner, RawValue, Savepoint, Scope, Server, Store, raw_values,
 };
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
@@ -68,7 +68,11 @@ impl Store for Sqlite {
             && matches!(sqlx::query_scalar("PRAGMA query_only").fetch_one(connection).await, Ok(false))
     }
 
-    async fn create_savepoint(connection: &mut SqliteConnection, name: &str) -> sqlx::Result<Option<Savepoint>> {
+    async fn create_savepoint(
+        connection: &mut SqliteConnection,
+        name: &str,
+        _owner: Owner,
+    ) -> sqlx::Result<Option<Savepoint>> {
         // Outside a transaction, releasing the savepoint would commit. BEGIN fails if a transaction is open.
         match connection.execute("BEGIN").await {
             Ok(_) => {

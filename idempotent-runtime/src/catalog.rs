@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::claim::Claim;
 use crate::error::Error;
-use crate::key::{FingerprintPart, KeyPart};
+use crate::key::{FilledTemplate, Fingerprint, FingerprintPart, KeyPart};
 
 /// The options of an `#[idempotent]` handler. Templates are as written, and empty if the option is absent.
 #[derive(Clone, Copy, Debug, Default)]
@@ -41,16 +41,19 @@ impl Handler {
         fingerprint: &[&dyn FingerprintPart],
     ) -> Claim {
         let mut claim = Claim::without_key(self.consumer).retention(Duration::from_secs(self.retention));
-        claim = claim.fill_key(self.key, key).fill_sender(self.sender, sender);
+        claim =
+            claim.set_key(&FilledTemplate::new(self.key, key)).set_sender(&FilledTemplate::new(self.sender, sender));
         // Only a constant sender is safe to use as a metric label.
         if sender.is_empty() {
             claim.label = self.sender;
         }
         if !self.entity.is_empty() {
-            claim = claim.fill_entity(self.entity, entity);
+            claim = claim.set_entity(&FilledTemplate::new(self.entity, entity));
         }
         if !self.fingerprint.is_empty() {
-            claim = claim.fill_fingerprint(self.fingerprint, fingerprint, self.parameters);
+            let values: Vec<_> = fingerprint.iter().map(|&value| value.as_key_part()).collect();
+            let template = FilledTemplate::new(self.fingerprint, &values);
+            claim.fingerprint = Some(Box::new(Fingerprint::of_template(&template, self.parameters)));
         }
         claim
     }

@@ -260,30 +260,6 @@ impl Claim {
         }
     }
 
-    pub(crate) fn fill_key(self, template: &str, values: &[&dyn KeyPart]) -> Self {
-        self.set_key(&fill(template, values))
-    }
-
-    pub(crate) fn fill_sender(self, template: &str, values: &[&dyn KeyPart]) -> Self {
-        self.set_sender(&fill(template, values))
-    }
-
-    pub(crate) fn fill_entity(self, template: &str, values: &[&dyn KeyPart]) -> Self {
-        self.set_entity(&fill(template, values))
-    }
-
-    /// Sets the fingerprint. `parameters` lists the handler's parameter names in order.
-    pub(crate) fn fill_fingerprint(
-        mut self,
-        template: &str,
-        values: &[&dyn FingerprintPart],
-        parameters: &[&str],
-    ) -> Self {
-        let values: Vec<_> = values.iter().map(|&value| value.as_key_part()).collect();
-        self.fingerprint = Some(Box::new(Fingerprint::of_template(&fill(template, &values), parameters)));
-        self
-    }
-
     /// Sets the sequence number. The entity must already be set.
     #[doc(hidden)]
     #[must_use]
@@ -300,17 +276,17 @@ impl Claim {
         self
     }
 
-    fn set_key(mut self, template: &FilledTemplate<'_>) -> Self {
+    pub(crate) fn set_key(mut self, template: &FilledTemplate<'_>) -> Self {
         self.key = self.encode(template, MAX_KEY_LEN);
         self
     }
 
-    fn set_sender(mut self, template: &FilledTemplate<'_>) -> Self {
+    pub(crate) fn set_sender(mut self, template: &FilledTemplate<'_>) -> Self {
         self.sender = self.encode(template, MAX_SENDER_LEN);
         self
     }
 
-    fn set_entity(mut self, template: &FilledTemplate<'_>) -> Self {
+    pub(crate) fn set_entity(mut self, template: &FilledTemplate<'_>) -> Self {
         let entity = self.encode(template, MAX_KEY_LEN);
         self.position = Some(Position { entity, number: 0, is_timestamp: false });
         self
@@ -382,8 +358,4 @@ impl Claim {
             ValidationError::NumberTooLarge => Error::NumberTooLarge { consumer },
         })
     }
-}
-
-fn fill<'a>(template: &'a str, values: &[&'a dyn KeyPart]) -> FilledTemplate<'a> {
-    FilledTemplate { source: template, parts: values.iter().map(|&value| value.__part()).collect() }
 }

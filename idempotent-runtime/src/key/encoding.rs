@@ -15,6 +15,7 @@ use sha2::{Digest as _, Sha256};
 
 #[cfg(feature = "json")]
 use super::json;
+use super::part::KeyPart;
 use super::syntax::{self, Segment};
 
 /// The longest key or entity that is stored without hashing, in bytes.
@@ -115,6 +116,10 @@ pub struct FilledTemplate<'a> {
 }
 
 impl<'a> FilledTemplate<'a> {
+    pub(crate) fn new(source: &'a str, values: &[&'a dyn KeyPart]) -> Self {
+        Self { source, parts: values.iter().map(|&value| value.__part()).collect() }
+    }
+
     /// Returns the encoded text, or its SHA-256 digest if the text is longer than `max_len`.
     ///
     /// Fails with the placeholder of the first missing part.

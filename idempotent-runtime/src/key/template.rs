@@ -42,8 +42,7 @@ impl<'a> Template<'a> {
         if values.len() != expected {
             return Err(invalid(&format!("expected {expected} value(s), found {}", values.len())));
         }
-        let parts = values.iter().map(|&value| value.__part()).collect();
-        Ok(Self(FilledTemplate { source: template, parts }))
+        Ok(Self(FilledTemplate::new(template, values)))
     }
 }
 

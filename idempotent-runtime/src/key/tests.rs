@@ -9,16 +9,12 @@ use sha2::{Digest as _, Sha256};
 use super::Comparison::{Different, Incomparable, Same};
 use super::{FilledTemplate, Fingerprint, KeyPart, MAX_KEY_LEN, Template, to_hex};
 
-fn fill<'a>(source: &'a str, values: &[&'a dyn KeyPart]) -> FilledTemplate<'a> {
-    FilledTemplate { source, parts: values.iter().map(|&value| value.__part()).collect() }
-}
-
 fn key(template: &str, values: &[&dyn KeyPart]) -> String {
-    fill(template, values).to_key(MAX_KEY_LEN).unwrap()
+    FilledTemplate::new(template, values).to_key(MAX_KEY_LEN).unwrap()
 }
 
 fn fingerprint(template: &str, parameters: &[&str], values: &[&dyn KeyPart]) -> Fingerprint {
-    Fingerprint::of_template(&fill(template, values), parameters)
+    Fingerprint::of_template(&FilledTemplate::new(template, values), parameters)
 }
 
 /// Builds a fingerprint in the basic format from already encoded content.

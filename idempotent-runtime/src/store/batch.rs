@@ -8,13 +8,6 @@ use super::interface::{Reply, Store};
 /// `deadlock_timeout`, so that in a deadlock the batch gives way and the other transaction gets no error.
 pub(crate) const CONTENTION_THRESHOLD: Duration = Duration::from_millis(100);
 
-/// An advisory lock that lets one batch of a consumer run at a time, across processes. Results never depend on it.
-#[derive(Clone, Copy)]
-pub(crate) struct BatchLock {
-    pub(crate) consumer: &'static str,
-    pub(crate) wait: Duration,
-}
-
 /// When a shared transaction is checked, on a database where a check after each message would cost a round trip.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Checking {
@@ -47,8 +40,9 @@ pub(crate) trait BatchStore: Store {
     /// Releases the batch lock, unless the end of the transaction does.
     const UNLOCK: Option<&'static str> = None;
 
-    /// Takes the batch lock. Returns `false` or an error if it stays busy.
-    fn lock(_connection: &mut Self::Connection, _lock: BatchLock) -> impl Reply<bool> {
+    /// Takes the *batch lock*, an advisory lock that lets one batch of a consumer run at a time, across processes.
+    /// Results never depend on it. Returns `false` or an error if it stays busy.
+    fn lock(_connection: &mut Self::Connection, _consumer: &str, _wait: Duration) -> impl Reply<bool> {
         async { Ok(true) }
     }
 

@@ -12,7 +12,7 @@ use super::recovery::{Ending, MAX_CONFLICTS};
 use crate::error::Error;
 use crate::pipeline::commit::drain;
 use crate::pipeline::delivery::{Delivery, Loss, Verdict};
-use crate::store::batch::{BatchLock, BatchStore, Boundaries, CONTENTION_THRESHOLD};
+use crate::store::batch::{BatchStore, Boundaries, CONTENTION_THRESHOLD};
 use crate::store::errors::ErrorClass;
 use crate::store::interface::expect_reply;
 use crate::store::timeout::{MAX_LOCK_WAIT, REPLY_TIMEOUT, with_timeout};
@@ -22,7 +22,8 @@ pub(crate) struct GroupRun {
     consumer: &'static str,
     pub(crate) sharing: Sharing,
     messages: u32,
-    lock: Option<BatchLock>,
+    /// How long to wait for the batch lock, if the group takes it.
+    lock_wait: Option<Duration>,
     contention: Contention,
     boundaries: Boundaries,
     obstacle: Option<Obstacle>,
@@ -56,7 +57,7 @@ impl GroupRun {
     /// `repeats` says how often these messages have been repeated already.
     pub(crate) fn new(consumer: &'static str, messages: usize, repeats: u32, contention: Contention) -> Self {
         let messages = u32::try_from(messages).unwrap_or(u32::MAX);
-        let (sharing, wait) = match (messages, contention.sharing()) {
+        let (sharing, lock_wait) = match (messages, contention.sharing()) {
             // A message that has lost a deadlock waits for a turn, so that it does not lose to the next batch too.
             (1, _) => (Sharing::Alone, (repeats == 1).then_some(MAX_LOCK_WAIT)),
             (_, Sharing::Concurrent) => (Sharing::Concurrent, None),
@@ -66,7 +67,7 @@ impl GroupRun {
             consumer,
             sharing,
             messages,
-            lock: wait.map(|wait| BatchLock { consumer, wait }),
+            lock_wait,
             contention,
             boundaries: Boundaries::default(),
             obstacle: None,
@@ -82,8 +83,8 @@ impl GroupRun {
     /// Prepares the transaction for the group.
     pub(crate) async fn open<DB: BatchStore>(&mut self, connection: &mut DB::Connection) -> sqlx::Result<()> {
         let prepare = async {
-            if let Some(lock) = self.lock
-                && !DB::lock(connection, lock).await?
+            if let Some(wait) = self.lock_wait
+                && !DB::lock(connection, self.consumer, wait).await?
             {
                 return Ok(None);
             }
@@ -180,7 +181,7 @@ impl GroupRun {
             }
         }
         if result.is_ok()
-            && self.lock.is_some()
+            && self.lock_wait.is_some()
             && let Some(unlock) = DB::UNLOCK
         {
             with_timeout(DB::execute(connection, unlock)).await?;

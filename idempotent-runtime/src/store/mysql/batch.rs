@@ -1,10 +1,12 @@
 //! Shared transactions on MySQL and MariaDB.
 
+use std::time::Duration;
+
 use sqlx::{MySql, MySqlConnection};
 
 use super::sql::literal;
 use crate::options::Isolation;
-use crate::store::batch::{BatchLock, BatchStore, Boundaries, Checking};
+use crate::store::batch::{BatchStore, Boundaries, Checking};
 use crate::store::interface::{BeginOptions, Server, Store as _};
 
 /// InnoDB reports a deadlock at once. The limit is for plain reads, which wait for locks only under `SERIALIZABLE`.
@@ -16,7 +18,7 @@ impl BatchStore for MySql {
     const UNLOCK: Option<&str> = Some("DO release_lock(@idempotent_lock)");
 
     /// Lock names are global to the server, and at most 64 characters long. MySQL waits in whole seconds.
-    async fn lock(connection: &mut MySqlConnection, BatchLock { consumer, wait }: BatchLock) -> sqlx::Result<bool> {
+    async fn lock(connection: &mut MySqlConnection, consumer: &str, wait: Duration) -> sqlx::Result<bool> {
         let (consumer, seconds) = (literal(consumer), wait.as_secs_f64());
         let sql = format!(
             "SET @idempotent_lock = concat('idempotent_', crc32(database()), '_', crc32({consumer}));

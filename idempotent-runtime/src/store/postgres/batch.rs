@@ -1,9 +1,11 @@
 //! Shared transactions on PostgreSQL.
 
+use std::time::Duration;
+
 use sqlx::{Executor as _, PgConnection, Postgres};
 
 use super::nested;
-use crate::store::batch::{BatchLock, BatchStore, Boundaries, CONTENTION_THRESHOLD, Checking};
+use crate::store::batch::{BatchStore, Boundaries, CONTENTION_THRESHOLD, Checking};
 
 /// The array reads `lock_timeout`, sets it and takes the lock. The outer call then restores the setting.
 const LOCK: &str = "
@@ -24,7 +26,7 @@ const PREPARE: &str = "
     FROM pg_constraint WHERE condeferrable";
 
 impl BatchStore for Postgres {
-    async fn lock(connection: &mut PgConnection, BatchLock { consumer, wait }: BatchLock) -> sqlx::Result<bool> {
+    async fn lock(connection: &mut PgConnection, consumer: &str, wait: Duration) -> sqlx::Result<bool> {
         sqlx::query(LOCK).bind(wait.as_millis().to_string()).bind(consumer).execute(connection).await.map(|_| true)
     }
 

@@ -11,12 +11,10 @@ use super::nesting::Frame;
 use super::pools::with_state;
 use super::waiting::{Turn, affordable_lock_wait, back_off};
 use super::{claims, duplicates};
-use crate::claim::Claim;
 use crate::error::Error;
 use crate::store::errors::{ErrorClass, map_claim_error};
 use crate::store::guard::ConnectionGuard;
 use crate::store::interface::{BeginOptions, LockWait, Server, Store};
-use crate::store::rows::NewClaim;
 use crate::store::timeout::{DEFAULT_WAIT, RETRY_TIMEOUT, with_timeout};
 
 /// What follows an attempt that left nothing for the handler to do.
@@ -137,7 +135,7 @@ impl<'p, DB: Store> Attempts<'p, DB> {
         delivery: &mut Delivery<'_>,
         error: &sqlx::Error,
     ) -> sqlx::Result<bool> {
-        let (ErrorClass::UniqueViolation, Some(claim)) = (DB::classify(error), lone_claim(delivery)) else {
+        let (ErrorClass::UniqueViolation, Some(claim)) = (DB::classify(error), delivery.lone_claim()) else {
             return Ok(false);
         };
         Turn::succeed(&mut self.turn);
@@ -212,14 +210,6 @@ fn begin_options<'a>(delivery: &Delivery<'a>, lock_wait: LockWait, queued_for: D
         has_own_wait: delivery.wait().is_some(),
         queued_for,
         is_shared: delivery.mode == Mode::Batch && delivery.claims.len() > 1,
-        claim: lone_claim(delivery),
-    }
-}
-
-/// Returns the delivery's only claim, if finding that claim would leave nothing else to do.
-fn lone_claim<'a>(delivery: &Delivery<'a>) -> Option<NewClaim<'a>> {
-    match delivery.claims {
-        [Claim { consecutive_from: None, .. }] => delivery.claim_row(0),
-        _ => None,
+        claim: delivery.lone_claim(),
     }
 }

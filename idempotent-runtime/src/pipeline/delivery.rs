@@ -153,6 +153,14 @@ impl<'a> Delivery<'a> {
         NewClaim::new(&self.claims[index], self.token.wrapping_add_unsigned(index as u64))
     }
 
+    /// Returns the delivery's only claim, if finding that claim would leave nothing else to do.
+    pub(super) fn lone_claim(&self) -> Option<NewClaim<'a>> {
+        match self.claims {
+            [Claim { consecutive_from: None, .. }] => self.claim_row(0),
+            _ => None,
+        }
+    }
+
     pub(super) fn position_row(&self, index: usize) -> Option<NewPosition<'a>> {
         NewPosition::new(&self.claims[index], self.token)
     }

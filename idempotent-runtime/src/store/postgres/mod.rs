@@ -48,13 +48,7 @@ impl Store for Postgres {
             Some(level) => format!("BEGIN ISOLATION LEVEL {}; {DECLARE_SENTINEL}", level.as_sql()),
             None => format!("BEGIN; {DECLARE_SENTINEL}"),
         };
-        let mut transaction = connection.begin_with(AssertSqlSafe(sql)).await?;
-        let (Some(claim), Server::Standard) = (options.claim, options.lock_wait.server) else {
-            return Ok((transaction, None));
-        };
-        let query = bind_claim(sqlx::query(sql::INSERT_CLAIM).bind(lock_timeout(options.lock_wait)), &claim);
-        let row = query.fetch_optional(&mut *transaction).await?;
-        Ok((transaction, Some(decode_inserted(row.as_slice())?)))
+        Ok((connection.begin_with(AssertSqlSafe(sql)).await?, None))
     }
 
     /// Does nothing: dropping the transaction has queued a ROLLBACK, and PostgreSQL flushes a commit before showing it.
@@ -100,6 +94,18 @@ impl Store for Postgres {
         decode_inserted(
             &fetch_bounded(connection, sql::INSERT_CLAIMS, lock_wait, |query| bind_claims(query, claims)).await?,
         )
+    }
+
+    async fn insert_lone_claim(
+        connection: &mut PgConnection,
+        claim: NewClaim<'_>,
+        lock_wait: LockWait,
+    ) -> sqlx::Result<Inserted> {
+        if lock_wait.server == Server::Citus {
+            return Self::insert_claims(connection, &[claim], lock_wait).await;
+        }
+        let query = bind_claim(sqlx::query(sql::INSERT_CLAIM).bind(lock_timeout(lock_wait)), &claim);
+        decode_inserted(query.fetch_optional(connection).await?.as_slice())
     }
 
     async fn fetch_duplicates(

@@ -5,7 +5,7 @@
 use crate::store::rows::Table;
 use crate::store::upsert::OnConflict;
 
-/// Inserts a transaction's only claim, and waits at most `$1` for it. `greatest` ignores a NULL `occurred_at`.
+/// Inserts a delivery's only claim, and waits at most `$1` for it. `greatest` ignores a NULL `occurred_at`.
 ///
 /// It needs no CTE, which would slow every delivery, because it restores `lock_timeout` only if it inserts the row. After
 /// a duplicate, the rollback does that.

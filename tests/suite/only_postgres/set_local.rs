@@ -35,13 +35,10 @@ async fn a_joined_handler_keeps_its_settings() {
 async fn other_settings_do_not_hide_an_unfinished_join() {
     let world = World::new().await;
     migrate_in(&world.pool, "tenant").await.unwrap();
-    world
-        .run(
-            "GRANT SELECT ON processed_messages, processed_messages_positions TO pg_monitor;
-            ALTER TABLE processed_messages ENABLE ROW LEVEL SECURITY;
-            ALTER TABLE processed_messages_positions ENABLE ROW LEVEL SECURITY",
-        )
-        .await;
+    for table in ["processed_messages", "processed_messages_positions"] {
+        world.run(&format!("GRANT SELECT ON {table} TO pg_monitor")).await;
+        world.run(&format!("ALTER TABLE {table} ENABLE ROW LEVEL SECURITY")).await;
+    }
     for hide in ["SET LOCAL search_path = tenant", "SET LOCAL ROLE pg_monitor"] {
         for inner in inner_claims() {
             let delivery = deliver_to(&world.pool, "outer", async |tx| {

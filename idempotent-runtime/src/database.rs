@@ -5,7 +5,7 @@ use std::pin::Pin;
 use sqlx::Transaction;
 use tracing::{Instrument as _, Span};
 
-use crate::pipeline::attempt::{Attempts, Next};
+use crate::pipeline::attempt::{Attempts, Next, Unclaimed};
 use crate::pipeline::commit::Claimed;
 use crate::pipeline::delivery::{Delivery, Verdict};
 use crate::store::batch::BatchStore;
@@ -59,7 +59,7 @@ pub(crate) trait Dialect: BatchStore + Schema {
     fn begin_and_claim<'a, 'c: 'a>(
         attempts: &'c mut Attempts<'_, Self>,
         delivery: &'a mut Delivery<'_>,
-    ) -> Boxed<'a, sqlx::Result<Option<Claimed<'c, Self>>>>;
+    ) -> Boxed<'a, Result<Claimed<'c, Self>, Unclaimed>>;
 
     fn finish<'a, 'c: 'a>(
         claimed: Claimed<'c, Self>,
@@ -70,7 +70,7 @@ pub(crate) trait Dialect: BatchStore + Schema {
     fn resolve<'a>(
         attempts: &'a mut Attempts<'_, Self>,
         delivery: &'a mut Delivery<'_>,
-        error: Option<sqlx::Error>,
+        unclaimed: Unclaimed,
     ) -> Boxed<'a, sqlx::Result<Next>>;
 
     fn claim_in_savepoint<'a>(
@@ -105,7 +105,7 @@ macro_rules! impl_database {
             fn begin_and_claim<'a, 'c: 'a>(
                 attempts: &'c mut Attempts<'_, Self>,
                 delivery: &'a mut Delivery<'_>,
-            ) -> Boxed<'a, sqlx::Result<Option<Claimed<'c, Self>>>> {
+            ) -> Boxed<'a, Result<Claimed<'c, Self>, Unclaimed>> {
                 boxed(delivery.span.clone(), attempts.begin_and_claim(delivery))
             }
 
@@ -120,9 +120,9 @@ macro_rules! impl_database {
             fn resolve<'a>(
                 attempts: &'a mut Attempts<'_, Self>,
                 delivery: &'a mut Delivery<'_>,
-                error: Option<sqlx::Error>,
+                unclaimed: Unclaimed,
             ) -> Boxed<'a, sqlx::Result<Next>> {
-                boxed(delivery.span.clone(), attempts.resolve(delivery, error))
+                boxed(delivery.span.clone(), attempts.resolve(delivery, unclaimed))
             }
 
             fn claim_in_savepoint<'a>(

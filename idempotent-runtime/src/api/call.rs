@@ -3,19 +3,14 @@
 use tracing::Span;
 
 use crate::claim::Claim;
-use crate::pipeline::delivery::{Delivery, Mode, Work};
+use crate::pipeline::delivery::{Delivery, Mode, Verdict, Work};
 use crate::telemetry;
 
-/// The messages for a handler that returns `T`.
-pub struct Call<'a, T> {
+/// The messages for a handler that returns `Result<T, E>`, and what became of them.
+pub struct Call<'a, T, E> {
     pub(super) delivery: Delivery<'a>,
     /// Set if the handler's value is stored for replay.
     pub(super) codec: Option<Codec<T>>,
-}
-
-/// A call that has ended.
-pub struct Finished<'a, T, E> {
-    pub(super) call: Call<'a, T>,
     /// The handler's value, or `None` if no message was new.
     pub(super) output: Result<Option<T>, DeliveryError<E>>,
 }
@@ -33,24 +28,40 @@ pub(super) struct Codec<T> {
     pub(super) decode: fn(&Claim, &str) -> Option<T>,
 }
 
-impl<'a, T> Call<'a, T> {
+impl<'a, T, E> Call<'a, T, E> {
+    pub(super) fn new(delivery: Delivery<'a>, codec: Option<Codec<T>>) -> Self {
+        Self { delivery, codec, output: Ok(None) }
+    }
+
     /// Delivers one message.
     #[must_use]
     pub fn single(claim: &'a Claim) -> Self {
         let delivery = Delivery::new(std::slice::from_ref(claim), Mode::Single, telemetry::message_span(claim));
-        Self { delivery, codec: None }
+        Self::new(delivery, None)
     }
 
     /// Delivers messages that succeed or fail together.
     #[must_use]
     pub fn each(claims: &'a [Claim]) -> Self {
         let span = claims.first().map_or_else(Span::none, |first| telemetry::batch_span(first, claims.len()));
-        Self { delivery: Delivery::new(claims, Mode::Each, span), codec: None }
+        Self::new(Delivery::new(claims, Mode::Each, span), None)
     }
 
-    /// Takes the handler's result. See [`Codec::keep_value`].
-    pub(super) fn keep_value<E>(&mut self, result: Result<T, E>) -> Result<T, DeliveryError<E>> {
-        Codec::keep_value(self.codec.as_ref(), result, &mut self.delivery.work, 0)
+    /// Records the handler's result, and returns whether to commit.
+    pub(super) fn record_result(&mut self, result: Result<T, E>) -> Verdict {
+        self.output = Codec::keep_value(self.codec.as_ref(), result, &mut self.delivery.work, 0).map(Some);
+        Verdict::of(&self.output)
+    }
+
+    /// Returns the value of one of the library's steps. Its error becomes the output, even in place of the handler's.
+    pub(super) fn record_step<V>(&mut self, step: sqlx::Result<V>) -> Option<V> {
+        match step {
+            Ok(value) => Some(value),
+            Err(error) => {
+                self.output = Err(DeliveryError::Library(error));
+                None
+            }
+        }
     }
 }
 
@@ -64,7 +75,7 @@ impl<T> Codec<T> {
     ) -> Result<T, DeliveryError<E>> {
         let value = result.map_err(DeliveryError::Handler)?;
         if let Some(codec) = codec {
-            work.values.insert(index, (codec.encode)(&value).map_err(DeliveryError::Library)?);
+            work.keep_value(index, (codec.encode)(&value).map_err(DeliveryError::Library)?);
         }
         Ok(value)
     }
@@ -81,13 +92,4 @@ impl<E: From<sqlx::Error>> DeliveryError<E> {
             Self::Handler(error) => error,
         }
     }
-}
-
-/// Returns the handler's result, unless ending its transaction failed.
-pub(super) fn output_of<T, E>(
-    result: Result<T, DeliveryError<E>>,
-    ended: sqlx::Result<()>,
-) -> Result<Option<T>, DeliveryError<E>> {
-    ended.map_err(DeliveryError::Library)?;
-    result.map(Some)
 }

@@ -7,10 +7,10 @@ use std::pin::pin;
 
 use sqlx::{Pool, Transaction};
 
-use super::call::{Call, DeliveryError, Finished, output_of};
+use super::call::Call;
 use crate::database::{Database, Dialect as _, Joinable};
 use crate::pipeline::attempt::{Attempts, Next};
-use crate::pipeline::delivery::{Delivery, Verdict, Work};
+use crate::pipeline::delivery::{Delivery, Work};
 use crate::pipeline::nesting::Running;
 
 /// Runs `handler` in a transaction that claims the messages, unless none of them is new.
@@ -19,31 +19,28 @@ use crate::pipeline::nesting::Running;
 ///
 /// If this future is dropped, so is `attempts`, which rolls back or closes the connection. A `COMMIT` that was already sent
 /// may still succeed. Either way, the claims and the handler's writes stay or go together.
-pub async fn process<'a, DB, T, E, F>(pool: &Pool<DB>, mut call: Call<'a, T>, handler: F) -> Finished<'a, T, E>
+pub async fn process<'a, DB, T, E, F>(pool: &Pool<DB>, mut call: Call<'a, T, E>, handler: F) -> Call<'a, T, E>
 where
     DB: Database,
     F: AsyncFnOnce(&mut Transaction<'_, DB>, &mut Work) -> Result<T, E>,
 {
     let mut attempts = Attempts::new(pool, &call.delivery);
-    let output = loop {
-        let error = match DB::begin_and_claim(&mut attempts, &mut call.delivery).await {
-            Ok(Some(mut claimed)) => {
+    loop {
+        let unclaimed = match DB::begin_and_claim(&mut attempts, &mut call.delivery).await {
+            Ok(mut claimed) => {
                 let Delivery { span, frame, work, .. } = &mut call.delivery;
                 let result = Running { span, frame, handler: pin!(handler(&mut claimed.transaction, work)) }.await;
-                let result = call.keep_value(result);
-                let ended = DB::finish(claimed, &mut call.delivery, Verdict::of(&result)).await;
-                break output_of(result, ended);
+                let verdict = call.record_result(result);
+                let ended = DB::finish(claimed, &mut call.delivery, verdict).await;
+                call.record_step(ended);
+                break;
             }
-            Ok(None) => None,
-            Err(error) => Some(error),
+            Err(unclaimed) => unclaimed,
         };
-        match DB::resolve(&mut attempts, &mut call.delivery, error).await {
-            Ok(Next::Retry) => {}
-            Ok(Next::Skip) => break Ok(None),
-            Err(error) => break Err(DeliveryError::Library(error)),
-        }
-    };
-    Finished { call, output }
+        let next = DB::resolve(&mut attempts, &mut call.delivery, unclaimed).await;
+        let Some(Next::Retry) = call.record_step(next) else { break };
+    }
+    call
 }
 
 /// Does the work of [`process`] under a savepoint in the caller's transaction.
@@ -52,28 +49,23 @@ where
 /// has a lifetime, the compiler cannot prove that such a closure's future is `Send`.
 pub async fn process_joined<'a, 't, X, T, E, F, Fut>(
     transaction: &'t mut X,
-    mut call: Call<'a, T>,
+    mut call: Call<'a, T, E>,
     handler: F,
-) -> Finished<'a, T, E>
+) -> Call<'a, T, E>
 where
     X: Joinable,
     F: FnOnce(&'t mut X, Work) -> Fut,
     Fut: Future<Output = (&'t mut X, Result<T, E>)>,
 {
     let has_new_messages = X::Database::claim_in_savepoint(transaction.connection(), &mut call.delivery).await;
-    let output = match has_new_messages {
-        Ok(true) => {
-            let Delivery { span, frame, work, .. } = &call.delivery;
-            // Boxed, so that nested handlers stay within the compiler's recursion limit.
-            let handler = Box::pin(handler(transaction, work.clone()));
-            let (transaction, result) = Running { span, frame, handler }.await;
-            let result = call.keep_value(result);
-            let ended =
-                X::Database::finish_savepoint(transaction.connection(), &mut call.delivery, Verdict::of(&result)).await;
-            output_of(result, ended)
-        }
-        Ok(false) => Ok(None),
-        Err(error) => Err(DeliveryError::Library(error)),
-    };
-    Finished { call, output }
+    if call.record_step(has_new_messages) == Some(true) {
+        let Delivery { span, frame, work, .. } = &call.delivery;
+        // Boxed, so that nested handlers stay within the compiler's recursion limit.
+        let mut handler = Box::pin(handler(transaction, work.clone()));
+        let (transaction, result) = Running { span, frame, handler: handler.as_mut() }.await;
+        let verdict = call.record_result(result);
+        let ended = X::Database::finish_savepoint(transaction.connection(), &mut call.delivery, verdict).await;
+        call.record_step(ended);
+    }
+    call
 }

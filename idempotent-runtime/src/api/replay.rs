@@ -59,13 +59,13 @@ where
     process_batch(pool, claims.into_iter().collect(), Some(Codec { encode, decode }), handler)
 }
 
-impl<'a, T: Serialize + DeserializeOwned> Call<'a, T> {
+impl<'a, T: Serialize + DeserializeOwned, E> Call<'a, T, E> {
     /// Delivers one message, and stores the handler's value.
     #[must_use]
     pub fn replay(claim: &'a Claim) -> Self {
         let mut delivery = Self::single(claim).delivery;
         delivery.replays = true;
-        Self { delivery, codec: Some(Codec { encode, decode }) }
+        Self::new(delivery, Some(Codec { encode, decode }))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use tracing::Span;
 
-use super::call::{Codec, DeliveryError, Finished};
+use super::call::{Call, Codec, DeliveryError};
 use crate::claim::Claim;
 use crate::error::Error;
 use crate::outcome::{Batch, Outcome};
@@ -14,11 +14,11 @@ use crate::telemetry;
 /// # Errors
 ///
 /// See [`deliver`](crate::deliver).
-pub fn report_single<T, E: From<sqlx::Error>>(finished: Finished<'_, T, E>) -> Result<Outcome<T>, E> {
-    let delivery = &finished.call.delivery;
-    let result = match finished.output {
+pub fn report_single<T, E: From<sqlx::Error>>(call: Call<'_, T, E>) -> Result<Outcome<T>, E> {
+    let delivery = &call.delivery;
+    let result = match call.output {
         Ok(Some(value)) => Ok(Outcome::Processed(value)),
-        Ok(None) => skipped_outcome(delivery, 0, finished.call.codec.as_ref()).map_err(DeliveryError::Library),
+        Ok(None) => skipped_outcome(delivery, 0, call.codec.as_ref()).map_err(DeliveryError::Library),
         Err(error) => Err(error),
     };
     report_message(&delivery.span, &delivery.claims[0], result)
@@ -29,9 +29,9 @@ pub fn report_single<T, E: From<sqlx::Error>>(finished: Finished<'_, T, E>) -> R
 /// # Errors
 ///
 /// See [`deliver_each`](crate::deliver_each).
-pub fn report_each<T, E: From<sqlx::Error>>(finished: Finished<'_, T, E>) -> Result<Batch<T>, E> {
-    let delivery @ Delivery { span, claims, work, .. } = &finished.call.delivery;
-    let output = finished.output.map_err(|error| report_failure(span, claims, error))?;
+pub fn report_each<T, E: From<sqlx::Error>>(call: Call<'_, T, E>) -> Result<Batch<T>, E> {
+    let delivery @ Delivery { span, claims, work, .. } = &call.delivery;
+    let output = call.output.map_err(|error| report_failure(span, claims, error))?;
     let mut outcomes = Vec::with_capacity(claims.len());
     for (index, decision) in work.decisions.iter().enumerate() {
         let outcome =

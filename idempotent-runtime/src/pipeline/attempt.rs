@@ -17,7 +17,19 @@ use crate::store::guard::ConnectionGuard;
 use crate::store::interface::{BeginOptions, LockWait, Server, Store};
 use crate::store::timeout::{DEFAULT_WAIT, RETRY_TIMEOUT, with_timeout};
 
-/// What follows an attempt that left nothing for the handler to do.
+/// Why an attempt left nothing for the handler to do.
+pub(crate) enum Unclaimed {
+    NothingNew,
+    Failed(sqlx::Error),
+}
+
+impl From<sqlx::Error> for Unclaimed {
+    fn from(error: sqlx::Error) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// What follows such an attempt.
 pub(crate) enum Next {
     Skip,
     Retry,
@@ -73,13 +85,13 @@ impl<'p, DB: Store> Attempts<'p, DB> {
         Ok(guard)
     }
 
-    /// Gets a connection, begins a transaction and claims the messages in it. Returns `None` if none of them is new.
-    pub(crate) async fn begin_and_claim(
-        &mut self,
-        delivery: &mut Delivery<'_>,
-    ) -> sqlx::Result<Option<Claimed<'_, DB>>> {
+    /// Gets a connection, begins a transaction and claims the messages in it.
+    ///
+    /// Pass an `Err` to [`resolve`](Self::resolve). The borrow checker requires two functions, because the
+    /// transaction that this one may return borrows the connection.
+    pub(crate) async fn begin_and_claim(&mut self, delivery: &mut Delivery<'_>) -> Result<Claimed<'_, DB>, Unclaimed> {
         if delivery.claims.is_empty() {
-            return Ok(None);
+            return Err(Unclaimed::NothingNew);
         }
         delivery.validate()?;
         let guard = self.acquire(delivery).await?;
@@ -101,30 +113,32 @@ impl<'p, DB: Store> Attempts<'p, DB> {
 
         if delivery.has_new_messages() {
             with_timeout(DB::protect(&mut transaction)).await?;
-            return Ok(Some(Claimed { transaction, cleanup }));
+            return Ok(Claimed { transaction, cleanup });
         }
         if delivery.has_advanced {
             with_timeout(DB::execute_checked(&mut transaction, DB::COMMIT)).await?;
         }
-        Ok(None)
+        Err(Unclaimed::NothingNew)
     }
 
     /// Releases the connection of an attempt that claimed nothing, and decides whether to skip, try again or fail.
-    pub(crate) async fn resolve(
-        &mut self,
-        delivery: &mut Delivery<'_>,
-        error: Option<sqlx::Error>,
-    ) -> sqlx::Result<Next> {
-        // Without a connection, there were no messages, a claim was invalid, or the pool failed.
-        let Some(mut guard) = self.guard.take() else { return error.map_or(Ok(Next::Skip), Err) };
-        if let Some(error) = error {
-            if !self.is_duplicate(guard.connection(), delivery, &error).await? {
-                return self.retry_or_fail(guard, delivery, error).await;
+    pub(crate) async fn resolve(&mut self, delivery: &mut Delivery<'_>, unclaimed: Unclaimed) -> sqlx::Result<Next> {
+        match (unclaimed, self.guard.take()) {
+            // There were no messages.
+            (Unclaimed::NothingNew, None) => {}
+            // A claim was invalid, or the pool failed.
+            (Unclaimed::Failed(error), None) => return Err(error),
+            (Unclaimed::NothingNew, Some(mut guard)) => {
+                with_timeout(DB::end_skipped(guard.connection(), self.server, None)).await?;
+                guard.release();
             }
-        } else {
-            with_timeout(DB::end_skipped(guard.connection(), self.server, None)).await?;
+            (Unclaimed::Failed(error), Some(mut guard)) => {
+                if !self.is_duplicate(guard.connection(), delivery, &error).await? {
+                    return self.retry_or_fail(guard, delivery, error).await;
+                }
+                guard.release();
+            }
         }
-        guard.release();
         Ok(Next::Skip)
     }
 

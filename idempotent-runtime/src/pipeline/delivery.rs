@@ -97,6 +97,11 @@ pub(crate) enum Decision {
 }
 
 impl Work {
+    /// This is a method so that the map's code is compiled here, and not in each crate that has handlers.
+    pub(crate) fn keep_value(&mut self, index: usize, json: String) {
+        self.values.insert(index, json);
+    }
+
     /// Keeps the messages that the handler runs for.
     #[must_use]
     pub fn select_new<M>(&self, messages: Vec<M>) -> Vec<M> {

@@ -109,15 +109,16 @@ impl Drop for OpenJoin {
 pub(crate) struct Running<'d, F> {
     pub(crate) span: &'d Span,
     pub(crate) frame: &'d Option<Arc<Frame>>,
-    pub(crate) handler: F,
+    pub(crate) handler: Pin<&'d mut F>,
 }
 
-impl<F: Future + Unpin> Future for Running<'_, F> {
+impl<F: Future> Future for Running<'_, F> {
     type Output = F::Output;
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
-        let _entered = Entered::new(self.span, self.frame.as_ref());
-        Pin::new(&mut self.handler).poll(context)
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
+        let Self { span, frame, handler } = self.get_mut();
+        let _entered = Entered::new(span, frame.as_ref());
+        handler.as_mut().poll(context)
     }
 }
 

@@ -93,9 +93,9 @@ where
         let mut delivery = Delivery::new(&group.claims, Mode::Batch, progress.messages.span.clone());
         delivery.replays = codec.is_some();
         let pass = Pass { group: &group, run: &mut run, codec, handler: handler.clone() };
-        let call = Call { delivery, codec: None };
+        let call = Call::new(delivery, None);
         let finished = process(pool, call, async move |tx, work| pass.call_handlers(tx, work).await).await;
-        let delivery = &finished.call.delivery;
+        let delivery = &finished.delivery;
         match finished.output {
             Ok(values) => progress.group_succeeded(&group, delivery, values.unwrap_or_default(), codec),
             Err(error) => progress.group_failed(&group, &run, delivery, error),

@@ -14,9 +14,6 @@ pub(super) async fn insert<DB: Store>(
     delivery: &Delivery<'_>,
     lock_wait: LockWait,
 ) -> sqlx::Result<Inserted> {
-    if let Some(claim) = delivery.lone_claim() {
-        return with_timeout(DB::insert_lone_claim(connection, claim, lock_wait)).await;
-    }
     let mut rows: Vec<NewClaim<'_>> =
         (0..delivery.claims.len()).filter_map(|index| delivery.claim_row(index)).collect();
     // Sorted, so that two batches with the same keys cannot deadlock.

@@ -165,15 +165,6 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
         lock_wait: LockWait,
     ) -> impl Reply<Inserted>;
 
-    /// Inserts one claim. If it exists, the caller must roll back.
-    fn insert_lone_claim(
-        connection: &mut Self::Connection,
-        claim: NewClaim<'_>,
-        lock_wait: LockWait,
-    ) -> impl Reply<Inserted> {
-        async move { Self::insert_claims(connection, &[claim], lock_wait).await }
-    }
-
     /// Reads a claim without waiting for other transactions.
     fn fetch_claim(connection: &mut Self::Connection, claim: PrimaryKey<'_>) -> impl Reply<Option<StoredClaim>> {
         async move { Ok(Self::fetch_duplicates(connection, &[claim]).await?.pop()) }

@@ -13,11 +13,10 @@ mod schema;
 mod sql;
 mod values;
 
-use sqlx::postgres::{PgConnection, PgRow};
-use sqlx::{AssertSqlSafe, Connection as _, Executor as _, FromRow, PgTransaction, Postgres, Row as _};
+use sqlx::{AssertSqlSafe, Connection as _, Executor as _, FromRow, PgConnection, PgTransaction, Postgres, Row as _};
 
 use self::bind::{bind_claim, bind_claims, bind_key, bind_positions, query_by_keys};
-use self::lock_wait::{fetch_bounded, lock_timeout};
+use self::lock_wait::{bounded_query, fetch_bounded};
 use super::errors::{ErrorClass, ErrorCodes as _};
 use super::interface::{
     BeginOptions, Condition, Inserted, LockWait, Owner, RawValue, Savepoint, Scope, Server, Store, raw_values,
@@ -91,21 +90,13 @@ impl Store for Postgres {
         claims: &[NewClaim<'_>],
         lock_wait: LockWait,
     ) -> sqlx::Result<Inserted> {
-        decode_inserted(
-            &fetch_bounded(connection, sql::INSERT_CLAIMS, lock_wait, |query| bind_claims(query, claims)).await?,
-        )
-    }
-
-    async fn insert_lone_claim(
-        connection: &mut PgConnection,
-        claim: NewClaim<'_>,
-        lock_wait: LockWait,
-    ) -> sqlx::Result<Inserted> {
-        if lock_wait.server == Server::Citus {
-            return Self::insert_claims(connection, &[claim], lock_wait).await;
-        }
-        let query = bind_claim(sqlx::query(sql::INSERT_CLAIM).bind(lock_timeout(lock_wait)), &claim);
-        decode_inserted(query.fetch_optional(connection).await?.as_slice())
+        let query = match claims {
+            [claim] => bind_claim(bounded_query(sql::INSERT_CLAIM, lock_wait), claim),
+            _ => bind_claims(bounded_query(sql::INSERT_CLAIMS, lock_wait), claims),
+        };
+        let row = fetch_bounded(connection, query, lock_wait).await?.pop().ok_or(sqlx::Error::RowNotFound)?;
+        let scope = Scope { role: row.try_get("role")?, search_path: row.try_get("search_path")? };
+        Ok(Inserted { tokens: row.try_get("tokens")?, scope: Some(scope) })
     }
 
     async fn fetch_duplicates(
@@ -138,8 +129,8 @@ impl Store for Postgres {
         on_conflict: OnConflict,
         lock_wait: LockWait,
     ) -> sqlx::Result<Vec<StoredPosition>> {
-        let bind = |query| bind_positions(query, positions);
-        let rows = fetch_bounded(connection, &sql::upsert_positions(on_conflict), lock_wait, bind).await?;
+        let query = bounded_query(AssertSqlSafe(sql::upsert_positions(on_conflict)), lock_wait);
+        let rows = fetch_bounded(connection, bind_positions(query, positions), lock_wait).await?;
         rows.iter().map(|row| FromRow::from_row(row).map(StoredPosition::new)).collect()
     }
 
@@ -165,10 +156,4 @@ impl Store for Postgres {
     async fn fetch_raw(connection: &mut PgConnection, sql: &str) -> sqlx::Result<Vec<Vec<RawValue>>> {
         sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(connection).await?.iter().map(raw_values::<_, String>).collect()
     }
-}
-
-fn decode_inserted(rows: &[PgRow]) -> sqlx::Result<Inserted> {
-    let Some(first) = rows.first() else { return Ok(Inserted::default()) };
-    let scope = Scope { role: first.try_get(1)?, search_path: first.try_get(2)? };
-    Ok(Inserted { tokens: first.try_get(0)?, scope: Some(scope) })
 }

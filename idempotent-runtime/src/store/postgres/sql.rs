@@ -1,36 +1,48 @@
 //! PostgreSQL's statements for claims and positions.
 //!
-//! Those that begin with `WITH written` can wait for another delivery, and run through `lock_wait::fetch_bounded`.
+//! Those that begin with `WITH written` can wait for another delivery. They limit that wait to `$1` in three steps, which
+//! as separate statements would cost two more round trips:
+//!
+//! 1. `set_config` sets `lock_timeout`.
+//! 2. `ARRAY(SELECT token FROM written)` runs the `INSERT` to its end. PostgreSQL does not start it until then.
+//! 3. `set_config` restores the previous value, so that the limit does not apply to the handler.
 
 use crate::store::rows::Table;
 use crate::store::upsert::OnConflict;
 
-/// Inserts a delivery's only claim, and waits at most `$1` for it. `greatest` ignores a NULL `occurred_at`.
-///
-/// It needs no CTE, which would slow every delivery, because it restores `lock_timeout` only if it inserts the row. After
-/// a duplicate, the rollback does that.
+/// Inserts a claim unless it exists. `greatest` ignores a NULL `occurred_at`.
 pub(super) const INSERT_CLAIM: &str = "
-    INSERT INTO processed_messages (consumer, sender, key, token, fingerprint, expires_at)
-    SELECT $2, $3, $4, $5, $6,
-        greatest(clock_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond') + $8 * interval '1 microsecond'
-    WHERE set_config('idempotent.lock_timeout', current_setting('lock_timeout'), true)
-        || set_config('lock_timeout', $1, true) IS NOT NULL
-    ON CONFLICT (consumer, sender, key) DO NOTHING
-    RETURNING ARRAY[token], current_setting('role'), current_setting('search_path'),
-        set_config('lock_timeout', current_setting('idempotent.lock_timeout'), true)";
-
-pub(super) const INSERT_CLAIMS: &str = "
     WITH written AS (
         INSERT INTO processed_messages (consumer, sender, key, token, fingerprint, expires_at)
-        SELECT consumer, sender, key, token, fingerprint,
-            greatest(clock_timestamp(), timestamptz 'epoch' + occurred_at * interval '1 microsecond')
-                + retention * interval '1 microsecond'
-        FROM unnest($2::text[], $3::text[], $4::text[], $5::bigint[], $6::bytea[], $7::bigint[], $8::bigint[])
-            AS message (consumer, sender, key, token, fingerprint, occurred_at, retention)
+        SELECT $2, $3, $4, $5, $6,
+            greatest(clock_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond')
+                + $8 * interval '1 microsecond'
         ON CONFLICT (consumer, sender, key) DO NOTHING
         RETURNING token
     )
-    SELECT coalesce(array_agg(token), '{}'), current_setting('role'), current_setting('search_path') FROM written";
+    SELECT set_config('lock_timeout', $1, true),
+        ARRAY(SELECT token FROM written) AS tokens,
+        set_config('lock_timeout', previous, true),
+        current_setting('role') AS role,
+        current_setting('search_path') AS search_path
+    FROM current_setting('lock_timeout') AS previous";
+
+/// [`INSERT_CLAIM`] with an array for each parameter. Arrays of one element would slow a single delivery by about 4%.
+pub(super) const INSERT_CLAIMS: &str = "
+    WITH written AS (
+        INSERT INTO processed_messages (consumer, sender, key, token, fingerprint, expires_at)
+        SELECT unnest($2), unnest($3), unnest($4), unnest($5), unnest($6),
+            greatest(clock_timestamp(), timestamptz 'epoch' + unnest($7) * interval '1 microsecond')
+                + unnest($8) * interval '1 microsecond'
+        ON CONFLICT (consumer, sender, key) DO NOTHING
+        RETURNING token
+    )
+    SELECT set_config('lock_timeout', $1, true),
+        ARRAY(SELECT token FROM written) AS tokens,
+        set_config('lock_timeout', previous, true),
+        current_setting('role') AS role,
+        current_setting('search_path') AS search_path
+    FROM current_setting('lock_timeout') AS previous";
 
 pub(super) const FETCH_CLAIM: &str = "
     SELECT consumer, sender, key, token, fingerprint, value FROM processed_messages
@@ -65,15 +77,24 @@ pub(super) fn delete(Table { name, name_column }: Table) -> String {
     )
 }
 
+/// The three steps are in a condition that is always true, and that PostgreSQL evaluates once, before it reads any row.
 pub(super) fn upsert_positions(on_conflict: OnConflict) -> String {
     format!(
         "WITH written AS (
             INSERT INTO processed_messages_positions AS last (consumer, sender, entity, number, token)
-            SELECT * FROM unnest($2::text[], $3::text[], $4::text[], $5::bigint[], $6::bigint[])
+            SELECT unnest($2), unnest($3), unnest($4), unnest($5), unnest($6)
             {}
             RETURNING consumer, sender, entity, number, token
         )
-        SELECT * FROM written",
+        SELECT * FROM written
+        WHERE (
+            SELECT concat(
+                set_config('lock_timeout', $1, true),
+                ARRAY(SELECT token FROM written),
+                set_config('lock_timeout', previous, true)
+            )
+            FROM current_setting('lock_timeout') AS previous
+        ) IS NOT NULL",
         on_conflict.clause()
     )
 }

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 use crate::database::Database;
 use crate::outcome::Outcome;
 use crate::pipeline::nesting::BREAKPOINT;
+use crate::store::request::fetch_text;
 use crate::store::token::random_token;
 
 const CONCURRENT_DELIVERIES: usize = 8;
@@ -216,7 +217,7 @@ impl Tables {
     async fn read<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<Self> {
         let mut connection = pool.acquire().await?;
         let mut tables = BTreeMap::new();
-        for table in DB::run_script(&mut connection, DB::LIST_TABLES).await? {
+        for table in fetch_text::<DB>(&mut connection, DB::LIST_TABLES).await? {
             let (name, sql) = (table[0].clone(), &table[1]);
             let mut rows = DB::fetch_raw(&mut connection, sql).await?;
             rows.sort_unstable();

@@ -9,6 +9,7 @@ use super::renames::warn_about_renames;
 use crate::database::Database;
 use crate::store::guard::{ConnectionGuard, read};
 use crate::store::interface::Server;
+use crate::store::request::fetch_text;
 use crate::store::schema::tables::{SchemaMismatch, State, Tables, not_migrated};
 use crate::store::schema::watchdog::while_active;
 use crate::store::timeout::with_timeout;
@@ -150,7 +151,8 @@ async fn try_migrate<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) -> sql
 async fn run_migration<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) -> sqlx::Result<()> {
     let mut guard = ConnectionGuard::acquire(pool).await?;
     let server = with_timeout(DB::identify(guard.connection())).await?;
-    let session = with_timeout(DB::run_script(guard.connection(), &DB::begin_migration(server))).await?.concat().pop();
+    let session =
+        with_timeout(fetch_text::<DB>(guard.connection(), &DB::begin_migration(server))).await?.concat().pop();
     while_active(pool, session, apply_and_commit::<DB>(guard.connection(), server, schema)).await?;
     guard.release();
     Ok(())
@@ -172,7 +174,7 @@ async fn apply_and_commit<DB: Database>(
         if let Some(mismatch) = tables.schema_mismatch() {
             DB::use_schema(connection, &mismatch.table_schema).await?;
         }
-        DB::run_script(connection, DB::CREATE_TABLES).await?;
+        fetch_text::<DB>(connection, DB::CREATE_TABLES).await?;
     }
     if tables.any(&State::Format1) {
         tracing::info!("upgrading the tables from format 1");
@@ -181,7 +183,7 @@ async fn apply_and_commit<DB: Database>(
     if !tables.claims.has_expiry_index {
         DB::create_expiry_index(connection).await?;
     }
-    DB::run_script(connection, &DB::end_migration(server)).await.map(drop)
+    fetch_text::<DB>(connection, &DB::end_migration(server)).await.map(drop)
 }
 
 /// Finds the tables, and fails if either is foreign. The connection must be in a transaction if `schema` is given.

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 use crate::catalog::registrations;
 use crate::database::Database;
 use crate::store::guard::read;
+use crate::store::request::fetch_text;
 
 /// A locked table must not hold up the start.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -53,7 +54,7 @@ async fn consumers<DB: Database>(pool: &Pool<DB>, schema: Option<String>, sql: S
         if let Some(schema) = &schema {
             DB::use_schema(connection, schema).await?;
         }
-        Ok(DB::run_script(connection, &sql).await?.concat())
+        Ok(fetch_text::<DB>(connection, &sql).await?.concat())
     })
     .await
 }

@@ -15,6 +15,7 @@ use crate::error::Error;
 use crate::store::errors::{ErrorClass, map_claim_error};
 use crate::store::guard::ConnectionGuard;
 use crate::store::interface::{BeginOptions, LockWait, Server, Store};
+use crate::store::request::execute_checked;
 use crate::store::timeout::{DEFAULT_WAIT, RETRY_TIMEOUT, with_timeout};
 
 /// Why an attempt left nothing for the handler to do.
@@ -116,7 +117,7 @@ impl<'p, DB: Store> Attempts<'p, DB> {
             return Ok(Claimed { transaction, cleanup });
         }
         if delivery.has_advanced {
-            with_timeout(DB::execute_checked(&mut transaction, DB::COMMIT)).await?;
+            with_timeout(execute_checked::<DB>(&mut transaction, DB::COMMIT)).await?;
         }
         Err(Unclaimed::NothingNew)
     }

@@ -10,6 +10,7 @@ use crate::error::Error;
 use crate::store::errors::ErrorClass;
 use crate::store::guard::Cleanup;
 use crate::store::interface::{Condition, Store};
+use crate::store::request::{execute, execute_checked};
 use crate::store::rows::{NewClaim, NewPosition, NewValue};
 use crate::store::timeout::with_timeout;
 
@@ -72,7 +73,7 @@ impl<DB: Store> Claimed<'_, DB> {
 
     /// Sends the transaction's last request.
     async fn end(&mut self, delivery: &Delivery<'_>, sql: &str) -> sqlx::Result<()> {
-        with_timeout(DB::execute_checked(&mut self.transaction, sql)).await?;
+        with_timeout(execute_checked::<DB>(&mut self.transaction, sql)).await?;
         if !delivery.work.needs_recovery {
             self.cleanup.condition = Condition::Clean;
         }
@@ -94,7 +95,7 @@ impl<DB: Store> Claimed<'_, DB> {
         }
         let inspect = async {
             let _ = drain(&mut *self.transaction).await;
-            DB::execute_checked(&mut self.transaction, DB::RESET_TRANSACTION).await?;
+            execute_checked::<DB>(&mut self.transaction, DB::RESET_TRANSACTION).await?;
             claim_was_committed::<DB>(&mut self.transaction, delivery, verdict).await
         };
         let result = with_timeout(inspect).await;
@@ -181,7 +182,7 @@ async fn may_be_written<DB: Store>(
     Witness { claim, token, find_hidden_work }: &Witness,
 ) -> sqlx::Result<bool> {
     if let Some(sql) = find_hidden_work
-        && !DB::execute(connection, sql).await?.is_empty()
+        && !execute::<DB>(connection, sql).await?.is_empty()
     {
         return Ok(true);
     }

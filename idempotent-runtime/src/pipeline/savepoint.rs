@@ -13,6 +13,7 @@ use super::waiting::back_off;
 use crate::error::Error;
 use crate::store::errors::{ErrorClass, map_claim_error};
 use crate::store::interface::{LockWait, Store};
+use crate::store::request::execute_checked;
 use crate::store::timeout::{DEFAULT_WAIT, MAX_LOCK_WAIT, with_timeout};
 
 /// Claims the messages under a savepoint, and returns whether any is new. Only then does the savepoint stay open.
@@ -148,22 +149,22 @@ async fn release_or_roll_back<DB: Store>(
 async fn release<DB: Store>(connection: &mut DB::Connection, delivery: &Delivery<'_>) -> sqlx::Result<()> {
     let release = &delivery.savepoint.release;
     match prepare_commit::<DB>(connection, delivery).await? {
-        Some(sql) => execute::<DB>(connection, &format!("{sql}; {release}")).await,
-        None => execute::<DB>(connection, release).await,
+        Some(sql) => send::<DB>(connection, &format!("{sql}; {release}")).await,
+        None => send::<DB>(connection, release).await,
     }
 }
 
 async fn roll_back<DB: Store>(connection: &mut DB::Connection, delivery: &Delivery<'_>) -> sqlx::Result<()> {
     let sql = format!("ROLLBACK TO SAVEPOINT {0}; RELEASE SAVEPOINT {0}", name(delivery));
     match with_timeout(drain(connection)).await {
-        Ok(()) | Err(sqlx::Error::Database(_)) => execute::<DB>(connection, &sql).await,
+        Ok(()) | Err(sqlx::Error::Database(_)) => send::<DB>(connection, &sql).await,
         Err(error) => Err(error),
     }
 }
 
-async fn execute<DB: Store>(connection: &mut DB::Connection, statements: &str) -> sqlx::Result<()> {
+async fn send<DB: Store>(connection: &mut DB::Connection, statements: &str) -> sqlx::Result<()> {
     let sql = &format!("{statements}; {}", DB::REPLY_MARKER);
-    with_timeout(DB::execute_checked(connection, sql)).await
+    with_timeout(execute_checked::<DB>(connection, sql)).await
 }
 
 /// Returns the savepoint's name. It is unique, so that nested deliveries never replace or end each other's savepoints.

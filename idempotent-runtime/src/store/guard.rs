@@ -6,6 +6,7 @@ use tokio::time::{Instant, timeout};
 
 use super::errors::ErrorClass;
 use super::interface::{Condition, Store};
+use super::request::execute;
 use super::timeout::{CLEANUP_TIMEOUT, RETRY_TIMEOUT, with_timeout};
 
 /// A pooled connection that is recovered or closed on drop, unless it was marked clean.
@@ -77,7 +78,7 @@ async fn recover_or_close<DB: Store>(mut connection: PoolConnection<DB>, cleanup
     let is_reusable = async {
         let has_recovered = DB::recover(&mut connection, cleanup.condition).await;
         match &cleanup.undo {
-            Some(sql) if has_recovered => DB::execute(&mut connection, sql).await.is_ok(),
+            Some(sql) if has_recovered => execute::<DB>(&mut connection, sql).await.is_ok(),
             _ => has_recovered,
         }
     };

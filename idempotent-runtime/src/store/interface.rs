@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use sqlx::{ColumnIndex, Decode, Row, Transaction};
+use sqlx::Transaction;
 
 use super::errors::ErrorCodes;
+use super::request::RawValue;
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
 use crate::options::Isolation;
@@ -77,13 +78,6 @@ pub(crate) struct Savepoint {
     pub(crate) find_hidden_work: Option<String>,
 }
 
-/// One value of a row, as text or bytes. `None` is SQL `NULL`.
-pub(crate) type RawValue = Option<Vec<u8>>;
-
-pub(crate) fn to_text(value: RawValue) -> String {
-    String::from_utf8_lossy(&value.unwrap_or_default()).into_owned()
-}
-
 /// The result of inserting claims.
 #[derive(Default)]
 pub(crate) struct Inserted {
@@ -118,7 +112,7 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
     const ROLLBACK: &'static str;
     /// Ends what remains of a lost transaction, so that the next statement sees committed data.
     const RESET_TRANSACTION: &'static str;
-    /// A query that selects the row expected by [`execute_checked`](Self::execute_checked).
+    /// A query that selects the row expected by [`execute_checked`](super::request::execute_checked).
     const REPLY_MARKER: &'static str = "SELECT 'idempotent_claim'";
 
     fn identify(connection: &mut Self::Connection) -> impl Reply<Server>;
@@ -203,36 +197,4 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
 
     /// Sends statements in one request, and returns their rows, whatever the types of their columns.
     fn fetch_raw(connection: &mut Self::Connection, sql: &str) -> impl Reply<Vec<Vec<RawValue>>>;
-
-    /// Sends statements in one request, and returns their last value. It is empty if there is none.
-    fn execute(connection: &mut Self::Connection, sql: &str) -> impl Reply<String> {
-        let request = Self::fetch_raw(connection, sql);
-        async { Ok(to_text(request.await?.pop().and_then(|mut row| row.pop()?))) }
-    }
-
-    /// Sends statements whose last row is `idempotent_claim`, and checks that this row arrives.
-    ///
-    /// If the handler cancelled a ping or a `COPY`, sqlx reads each reply one request late. Without the check, the reply
-    /// to an earlier request would pass for a successful commit.
-    fn execute_checked(connection: &mut Self::Connection, sql: &str) -> impl Reply<()> {
-        let request = Self::execute(connection, sql);
-        async { expect_reply(&request.await?, "idempotent_claim") }
-    }
-}
-
-/// Fails unless the last value of a request is the constant that it selected.
-pub(crate) fn expect_reply(reply: &str, expected: &str) -> sqlx::Result<()> {
-    if reply != expected {
-        return Err(sqlx::Error::Protocol("received the reply to an earlier request".to_owned()));
-    }
-    Ok(())
-}
-
-/// Reads every column of a row as `V`, a type that the driver can decode any column as.
-pub(super) fn raw_values<'r, R: Row, V>(row: &'r R) -> sqlx::Result<Vec<RawValue>>
-where
-    V: Decode<'r, R::Database> + Into<Vec<u8>>,
-    usize: ColumnIndex<R>,
-{
-    (0..row.len()).map(|column| Ok(row.try_get_unchecked::<Option<V>, _>(column)?.map(V::into))).collect()
 }

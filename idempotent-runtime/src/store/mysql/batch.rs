@@ -7,7 +7,8 @@ use sqlx::{MySql, MySqlConnection};
 use super::sql::literal;
 use crate::options::Isolation;
 use crate::store::batch::{BatchStore, Boundaries, Checking};
-use crate::store::interface::{BeginOptions, Server, Store as _};
+use crate::store::interface::{BeginOptions, Server};
+use crate::store::request::execute;
 
 /// InnoDB reports a deadlock at once. The limit is for plain reads, which wait for locks only under `SERIALIZABLE`.
 const LIMIT_WAIT: &str = "SET @idempotent_batch_wait = @@innodb_lock_wait_timeout, innodb_lock_wait_timeout = 1";
@@ -24,11 +25,11 @@ impl BatchStore for MySql {
             "SET @idempotent_lock = concat('idempotent_', crc32(database()), '_', crc32({consumer}));
             SELECT get_lock(@idempotent_lock, if(version() LIKE '%MariaDB%', {seconds}, ceil({seconds})))"
         );
-        Ok(Self::execute(connection, &sql).await? == "1")
+        Ok(execute::<Self>(connection, &sql).await? == "1")
     }
 
     async fn share(connection: &mut MySqlConnection, _checking: Checking) -> sqlx::Result<Option<Boundaries>> {
-        Self::execute(connection, LIMIT_WAIT).await?;
+        execute::<Self>(connection, LIMIT_WAIT).await?;
         Ok(Some(Boundaries { after_all: RESTORE_WAIT.to_owned(), ..Boundaries::default() }))
     }
 }
@@ -47,7 +48,7 @@ pub(super) async fn isolation(
     };
     let keeps_snapshot = match options.isolation {
         Some(level) => level == Isolation::RepeatableRead,
-        None => MySql::execute(connection, default_level).await? == "REPEATABLE-READ",
+        None => execute::<MySql>(connection, default_level).await? == "REPEATABLE-READ",
     };
     Ok(if keeps_snapshot { Some(Isolation::Serializable) } else { options.isolation })
 }

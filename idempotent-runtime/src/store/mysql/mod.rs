@@ -18,9 +18,8 @@ use sqlx::{
 
 use self::lock_wait::{RESTORE_SESSION, fetch_bounded};
 use super::errors::ErrorCodes as _;
-use super::interface::{
-    BeginOptions, Condition, Inserted, LockWait, Owner, RawValue, Savepoint, Scope, Server, Store, raw_values, to_text,
-};
+use super::interface::{BeginOptions, Condition, Inserted, LockWait, Owner, Savepoint, Scope, Server, Store};
+use super::request::{RawValue, execute, execute_checked, raw_values, to_text};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
 
@@ -47,7 +46,7 @@ impl Store for MySql {
     const REPLY_MARKER: &str = "SELECT _ascii'idempotent_claim'";
 
     async fn identify(connection: &mut MySqlConnection) -> sqlx::Result<Server> {
-        Ok(server(&Self::execute(connection, "SELECT version()").await?))
+        Ok(server(&execute::<Self>(connection, "SELECT version()").await?))
     }
 
     async fn begin<'c>(
@@ -85,7 +84,7 @@ impl Store for MySql {
 
     async fn recover(connection: &mut MySqlConnection, condition: Condition) -> bool {
         if condition == Condition::ClaimFailed {
-            return Self::execute_checked(connection, Self::RESET_TRANSACTION).await.is_ok();
+            return execute_checked::<Self>(connection, Self::RESET_TRANSACTION).await.is_ok();
         }
         // sqlx can misread a connection after a statement was cancelled while being prepared.
         let _ = connection.ping().await;

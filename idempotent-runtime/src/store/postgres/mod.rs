@@ -18,9 +18,8 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor as _, FromRow, PgConnection,
 use self::bind::{bind_claim, bind_claims, bind_key, bind_positions, query_by_keys};
 use self::lock_wait::{bounded_query, fetch_bounded};
 use super::errors::{ErrorClass, ErrorCodes as _};
-use super::interface::{
-    BeginOptions, Condition, Inserted, LockWait, Owner, RawValue, Savepoint, Scope, Server, Store, raw_values,
-};
+use super::interface::{BeginOptions, Condition, Inserted, LockWait, Owner, Savepoint, Scope, Server, Store};
+use super::request::{RawValue, execute, execute_checked, raw_values};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
 
@@ -35,7 +34,7 @@ impl Store for Postgres {
     const RESET_TRANSACTION: &str = "ROLLBACK; BEGIN; SELECT 'idempotent_claim'";
 
     async fn identify(connection: &mut PgConnection) -> sqlx::Result<Server> {
-        Ok(citus::server(&Self::execute(connection, citus::VERSION).await?))
+        Ok(citus::server(&execute::<Self>(connection, citus::VERSION).await?))
     }
 
     async fn begin<'c>(
@@ -59,7 +58,7 @@ impl Store for Postgres {
         // With the BEGIN, the ROLLBACK has a transaction to end in any case. A read-only connection returns no row and
         // is closed, so that the pool can reconnect to the new primary.
         let sql = "BEGIN; ROLLBACK; SELECT 'idempotent_claim' WHERE current_setting('transaction_read_only') = 'off'";
-        Self::execute_checked(connection, sql).await.is_ok() && !connection.is_in_transaction()
+        execute_checked::<Self>(connection, sql).await.is_ok() && !connection.is_in_transaction()
     }
 
     async fn create_savepoint(
@@ -76,7 +75,7 @@ impl Store for Postgres {
             release = format!("CLOSE {name}; {release}");
             find_hidden_work = Some(format!("SELECT 1 FROM pg_cursors WHERE name = '{name}'"));
         }
-        match Self::execute(connection, &format!("{create}; {}", citus::VERSION)).await {
+        match execute::<Self>(connection, &format!("{create}; {}", citus::VERSION)).await {
             Ok(version) => Ok(Some(Savepoint { server: citus::server(&version), release, find_hidden_work })),
             Err(error) => match Self::classify(&error) {
                 ErrorClass::NoTransaction | ErrorClass::TransactionAborted => Ok(None),

@@ -2,7 +2,7 @@
 
 use sqlx::error::DatabaseError;
 
-use crate::store::interface::{Reply, Server, Store, to_text};
+use crate::store::interface::{Reply, Server, Store};
 
 /// The schema operations of one database.
 ///
@@ -45,14 +45,6 @@ pub(crate) trait Schema: Store {
     /// Lists the application's tables for `testing::check`. Each row has a name and the SQL that reads that table.
     #[cfg(feature = "testing")]
     const LIST_TABLES: &'static str;
-
-    /// Runs statements, and returns their rows as text.
-    fn run_script(connection: &mut Self::Connection, sql: &str) -> impl Reply<Vec<Vec<String>>> {
-        async move {
-            let rows = Self::fetch_raw(connection, sql).await?;
-            Ok(rows.into_iter().map(|row| row.into_iter().map(to_text).collect()).collect())
-        }
-    }
 
     /// Returns the SQL that prepares a connection for DDL. On a server, it selects the session's id.
     fn begin_migration(server: Server) -> String;

@@ -5,6 +5,7 @@
 
 use super::interface::Schema;
 use crate::error::Error;
+use crate::store::request::fetch_text;
 
 /// The columns of one table. Each `0001_create_tables.sql` checks the same lists.
 struct Layout {
@@ -64,7 +65,7 @@ pub(crate) struct Tables {
 
 impl Tables {
     pub(crate) async fn inspect<DB: Schema>(connection: &mut DB::Connection) -> sqlx::Result<Self> {
-        let rows = DB::run_script(connection, DB::DESCRIBE_TABLES).await?;
+        let rows = fetch_text::<DB>(connection, DB::DESCRIBE_TABLES).await?;
         let tables = Self { claims: Table::new(&CLAIMS, &rows), positions: Table::new(&POSITIONS, &rows) };
 
         // A lone foreign table in another schema is not in the way: ours will be created ahead of it.

@@ -11,6 +11,7 @@ use sqlx::{Connection as _, Pool};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::interface::Schema;
+use crate::store::request::fetch_text;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(20);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -78,7 +79,7 @@ async fn probe<DB: Schema>(pool: &Pool<DB>, sql: &str, session: &str) -> Probe {
         Ok(Err(error)) => return Probe::Failed(error.to_string()),
         Err(_) => return Probe::Failed("connecting timed out".to_owned()),
     };
-    let sessions = timeout_at(deadline, DB::run_script(&mut connection, sql)).await;
+    let sessions = timeout_at(deadline, fetch_text::<DB>(&mut connection, sql)).await;
     let _ = timeout_at(deadline, connection.close()).await;
     match sessions {
         Ok(Ok(rows)) if rows.iter().flatten().any(|id| id == session) => Probe::Active,

@@ -14,9 +14,8 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Row as _, Sqlite, Sqli
 
 use self::errors::{SQLITE_ERROR, primary_code};
 use self::sql::cacheable_chunks;
-use super::interface::{
-    BeginOptions, Condition, Inserted, LockWait, Owner, RawValue, Savepoint, Scope, Server, Store, raw_values,
-};
+use super::interface::{BeginOptions, Condition, Inserted, LockWait, Owner, Savepoint, Scope, Server, Store};
+use super::request::{RawValue, execute_checked, raw_values};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
 
@@ -63,7 +62,7 @@ impl Store for Sqlite {
 
     async fn recover(connection: &mut SqliteConnection, _condition: Condition) -> bool {
         // Beginning and dropping a transaction resets sqlx's count of levels.
-        Self::execute_checked(connection, Self::RESET_TRANSACTION).await.is_ok()
+        execute_checked::<Self>(connection, Self::RESET_TRANSACTION).await.is_ok()
             && connection.begin().await.is_ok()
             && matches!(sqlx::query_scalar("PRAGMA query_only").fetch_one(connection).await, Ok(false))
     }

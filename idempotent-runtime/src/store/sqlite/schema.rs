@@ -4,6 +4,7 @@ use sqlx::error::DatabaseError;
 use sqlx::{Sqlite, SqliteConnection};
 
 use crate::store::interface::Server;
+use crate::store::request::fetch_text;
 use crate::store::schema::interface::{Schema, quote_identifier};
 
 const UPGRADE_FORMAT_1: &str = include_str!("../../../migrations/sqlite/0002_upgrade_format_1.sql");
@@ -53,25 +54,25 @@ impl Schema for Sqlite {
         let objects: Vec<(String, String, String)> =
             sqlx::query_as(INDEXES_AND_TRIGGERS).fetch_all(&mut *connection).await?;
         for (kind, name, _) in &objects {
-            Self::run_script(connection, &format!("DROP {kind} {}", quote_identifier(name))).await?;
+            fetch_text::<Self>(connection, &format!("DROP {kind} {}", quote_identifier(name))).await?;
         }
-        Self::run_script(connection, UPGRADE_FORMAT_1).await?;
+        fetch_text::<Self>(connection, UPGRADE_FORMAT_1).await?;
         for (_, _, definition) in &objects {
-            Self::run_script(connection, definition).await?;
+            fetch_text::<Self>(connection, definition).await?;
         }
         Ok(())
     }
 
     async fn create_expiry_index(connection: &mut SqliteConnection) -> sqlx::Result<()> {
         // A renamed table keeps the names of its indexes, so the usual name may be taken.
-        let taken = Self::run_script(connection, "SELECT lower(name) FROM sqlite_schema").await?.concat();
+        let taken = fetch_text::<Self>(connection, "SELECT lower(name) FROM sqlite_schema").await?.concat();
         let mut name = EXPIRY_INDEX_NAME.to_owned();
         let mut suffix = 1;
         while taken.contains(&name) {
             suffix += 1;
             name = format!("{EXPIRY_INDEX_NAME}_{suffix}");
         }
-        Self::run_script(connection, &CREATE_EXPIRY_INDEX.replace(EXPIRY_INDEX_NAME, &name)).await.map(drop)
+        fetch_text::<Self>(connection, &CREATE_EXPIRY_INDEX.replace(EXPIRY_INDEX_NAME, &name)).await.map(drop)
     }
 
     fn is_contention(error: &dyn DatabaseError) -> bool {

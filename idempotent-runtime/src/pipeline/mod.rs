@@ -9,7 +9,7 @@
 //! | `savepoint` | replaces `attempt` and `commit` in the caller's transaction |
 //! | `nesting` | connects a delivery to the handler that started it |
 //! | `batch` | split a batch into transactions |
-//! | `pools` | what the process has learned about each pool |
+//! | `pools` | what the process keeps for each pool |
 
 pub(crate) mod attempt;
 pub(crate) mod batch;

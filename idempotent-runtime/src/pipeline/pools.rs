@@ -1,4 +1,4 @@
-//! What this process has learned about each pool. sqlx has no place for such state.
+//! What this process keeps for each pool. sqlx has no place for such state.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use sqlx::Pool;
 
 use super::batch::contention::Contention;
+use super::waiting::Queues;
 use crate::store::interface::Server;
 
 /// By the address of the connect options, which all clones of a pool share.
@@ -16,6 +17,7 @@ pub(super) struct PoolState {
     /// Keeps the address from being reused, and shows when the pool is gone.
     options: Weak<dyn Any + Send + Sync>,
     pub(super) server: Option<Server>,
+    pub(super) queues: Queues,
     /// By consumer.
     pub(super) contention: BTreeMap<&'static str, Contention>,
 }
@@ -28,5 +30,10 @@ pub(super) fn with_state<DB: sqlx::Database, T>(pool: &Pool<DB>, access: impl Fn
     if !pools.contains_key(&address) {
         pools.retain(|_, state| state.options.strong_count() > 0);
     }
-    access(pools.entry(address).or_insert_with(|| PoolState { options, server: None, contention: BTreeMap::new() }))
+    access(pools.entry(address).or_insert_with(|| PoolState {
+        options,
+        server: None,
+        queues: Queues::default(),
+        contention: BTreeMap::new(),
+    }))
 }

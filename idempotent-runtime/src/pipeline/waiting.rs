@@ -8,48 +8,44 @@
 //! Neither rule affects correctness. Only the database decides which delivery gets a claim.
 
 use std::collections::HashMap;
-use std::hash::{BuildHasher as _, RandomState};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError, Weak};
+use std::hash::{BuildHasher as _, Hash};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use sqlx::Pool;
-use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
+use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::pools::with_state;
 use crate::claim::Claim;
 use crate::store::interface::Store;
 use crate::store::rows::PrimaryKey;
 use crate::store::timeout::MAX_LOCK_WAIT;
 
-/// The queues that have at least one delivery in them.
-static QUEUES: LazyLock<Mutex<HashMap<u64, Weak<AsyncMutex<Queue>>>>> = LazyLock::new(Mutex::default);
-
-/// The deliveries on one pool that want the same claim. The async mutex around it keeps them in order.
+/// The deliveries that want the same claim. The async mutex around it keeps them in order.
+#[derive(Default)]
 struct Queue {
-    id: u64,
     /// When the queue began waiting for the claim's current holder.
     blocked_since: Option<Instant>,
 }
 
-impl Queue {
-    fn get_or_create(id: u64) -> Arc<AsyncMutex<Self>> {
-        let mut queues = QUEUES.lock().unwrap_or_else(PoisonError::into_inner);
-        let entry = queues.entry(id).or_default();
+/// The queues of one pool. A queue ends with its last delivery.
+#[derive(Default)]
+pub(super) struct Queues(HashMap<u64, Weak<Mutex<Queue>>>);
+
+impl Queues {
+    fn get_or_create(&mut self, key: impl Hash) -> Arc<Mutex<Queue>> {
+        if self.0.len() == self.0.capacity() {
+            self.0.retain(|_, queue| queue.strong_count() > 0);
+            // With room for as many again, these sweeps take constant time for each delivery.
+            self.0.reserve(self.0.len());
+        }
+        let entry = self.0.entry(self.0.hasher().hash_one(key)).or_default();
         entry.upgrade().unwrap_or_else(|| {
-            let queue = Arc::new(AsyncMutex::new(Self { id, blocked_since: None }));
+            let queue = Arc::default();
             *entry = Arc::downgrade(&queue);
             queue
         })
-    }
-}
-
-impl Drop for Queue {
-    fn drop(&mut self) {
-        let mut queues = QUEUES.lock().unwrap_or_else(PoisonError::into_inner);
-        // Another thread may have replaced the entry already.
-        if queues.get(&self.id).is_some_and(|queue| queue.strong_count() == 0) {
-            queues.remove(&self.id);
-        }
     }
 }
 
@@ -63,12 +59,8 @@ impl Turn {
     /// with each new holder, so the total is limited to `wait` plus the pool's `acquire_timeout`. After that, this
     /// returns `None`.
     pub(super) async fn take<DB: Store>(pool: &Pool<DB>, claims: &[Claim], wait: Duration) -> Option<Self> {
-        static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
-
-        // All clones of a pool share their options.
-        let pool_id = std::ptr::from_ref(pool.options()).addr();
         let row = PrimaryKey::of_position(&claims[0]).or(PrimaryKey::of_claim(&claims[0]));
-        let queue = Queue::get_or_create(HASHER.hash_one((pool_id, row, claims.len(), wait)));
+        let queue = with_state(pool, |state| state.queues.get_or_create((row, claims.len(), wait)));
         let limit = wait.saturating_add(pool.options().get_acquire_timeout());
         timeout(limit, queue.lock_owned()).await.ok().map(Self)
     }
@@ -96,4 +88,20 @@ pub(super) fn affordable_lock_wait<DB: Store>(pool: &Pool<DB>) -> Duration {
 /// Pauses between two attempts. The pause grows with the time that has already passed.
 pub(super) async fn back_off(elapsed: Duration) {
     sleep((Duration::from_millis(10) + elapsed / 8).min(Duration::from_millis(250))).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Arc, Queues};
+
+    #[test]
+    fn only_queues_that_have_ended_are_forgotten() {
+        let mut queues = Queues::default();
+        let held = queues.get_or_create("held");
+        for key in 0..10_000 {
+            queues.get_or_create(key);
+        }
+        assert!(Arc::ptr_eq(&held, &queues.get_or_create("held")));
+        assert!(queues.0.capacity() < 100, "{}", queues.0.capacity());
+    }
 }

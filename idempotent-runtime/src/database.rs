@@ -8,6 +8,7 @@ use tracing::{Instrument as _, Span};
 use crate::pipeline::attempt::{Attempts, Next, Unclaimed};
 use crate::pipeline::commit::Claimed;
 use crate::pipeline::delivery::{Delivery, Verdict};
+use crate::pipeline::savepoint::Joined;
 use crate::store::batch::BatchStore;
 use crate::store::schema::Schema;
 
@@ -76,11 +77,12 @@ pub(crate) trait Dialect: BatchStore + Schema {
     fn claim_in_savepoint<'a>(
         connection: &'a mut Self::Connection,
         delivery: &'a mut Delivery<'_>,
-    ) -> Boxed<'a, sqlx::Result<bool>>;
+    ) -> Boxed<'a, sqlx::Result<Option<Joined>>>;
 
     fn finish_savepoint<'a>(
         connection: &'a mut Self::Connection,
-        delivery: &'a mut Delivery<'_>,
+        delivery: &'a Delivery<'_>,
+        joined: Joined,
         verdict: Verdict,
     ) -> Boxed<'a, sqlx::Result<()>>;
 }
@@ -128,7 +130,7 @@ macro_rules! impl_database {
             fn claim_in_savepoint<'a>(
                 connection: &'a mut Self::Connection,
                 delivery: &'a mut Delivery<'_>,
-            ) -> Boxed<'a, sqlx::Result<bool>> {
+            ) -> Boxed<'a, sqlx::Result<Option<Joined>>> {
                 boxed(
                     delivery.span.clone(),
                     crate::pipeline::savepoint::claim_in_savepoint::<Self>(connection, delivery),
@@ -137,12 +139,13 @@ macro_rules! impl_database {
 
             fn finish_savepoint<'a>(
                 connection: &'a mut Self::Connection,
-                delivery: &'a mut Delivery<'_>,
+                delivery: &'a Delivery<'_>,
+                joined: Joined,
                 verdict: Verdict,
             ) -> Boxed<'a, sqlx::Result<()>> {
                 boxed(
                     delivery.span.clone(),
-                    crate::pipeline::savepoint::finish_savepoint::<Self>(connection, delivery, verdict),
+                    crate::pipeline::savepoint::finish_savepoint::<Self>(connection, delivery, joined, verdict),
                 )
             }
         }

@@ -57,14 +57,14 @@ where
     F: FnOnce(&'t mut X, Work) -> Fut,
     Fut: Future<Output = (&'t mut X, Result<T, E>)>,
 {
-    let has_new_messages = X::Database::claim_in_savepoint(transaction.connection(), &mut call.delivery).await;
-    if call.record_step(has_new_messages) == Some(true) {
+    let claimed = X::Database::claim_in_savepoint(transaction.connection(), &mut call.delivery).await;
+    if let Some(joined) = call.record_step(claimed).flatten() {
         let Delivery { span, frame, work, .. } = &call.delivery;
         // Boxed, so that nested handlers stay within the compiler's recursion limit.
         let mut handler = Box::pin(handler(transaction, work.clone()));
         let (transaction, result) = Running { span, frame, handler: handler.as_mut() }.await;
         let verdict = call.record_result(result);
-        let ended = X::Database::finish_savepoint(transaction.connection(), &mut call.delivery, verdict).await;
+        let ended = X::Database::finish_savepoint(transaction.connection(), &call.delivery, joined, verdict).await;
         call.record_step(ended);
     }
     call

@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::Span;
 
-use super::nesting::{Frame, OpenJoin};
+use super::nesting::Frame;
 use crate::claim::Claim;
-use crate::store::interface::{Savepoint, Scope};
+use crate::store::interface::Scope;
 use crate::store::rows::{NewClaim, NewPosition};
 use crate::store::token::random_token;
 use crate::{catalog, telemetry};
@@ -31,8 +31,6 @@ pub(crate) struct Delivery<'a> {
     /// The token of the first claim; later claims count up from it.
     pub(super) token: i64,
     pub(crate) frame: Option<Arc<Frame>>,
-    pub(super) savepoint: Savepoint,
-    pub(super) join: Option<OpenJoin>,
     pub(super) handler_start: Option<Instant>,
 }
 
@@ -124,8 +122,6 @@ impl<'a> Delivery<'a> {
             scope: None,
             token: random_token(),
             frame: None,
-            savepoint: Savepoint::default(),
-            join: None,
             handler_start: None,
         }
     }

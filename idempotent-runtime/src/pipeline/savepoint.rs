@@ -12,17 +12,23 @@ use super::nesting::{Frame, OpenJoin, Witness};
 use super::waiting::back_off;
 use crate::error::Error;
 use crate::store::errors::{ErrorClass, map_claim_error};
-use crate::store::interface::{LockWait, Store};
+use crate::store::interface::{LockWait, Savepoint, Store};
 use crate::store::request::execute_checked;
 use crate::store::timeout::{DEFAULT_WAIT, MAX_LOCK_WAIT, with_timeout};
 
-/// Claims the messages under a savepoint, and returns whether any is new. Only then does the savepoint stay open.
+/// A savepoint under which at least one message was claimed.
+pub(crate) struct Joined {
+    savepoint: Savepoint,
+    join: OpenJoin,
+}
+
+/// Claims the messages under a savepoint. If none of them is new, it ends the savepoint and returns `None`.
 pub(crate) async fn claim_in_savepoint<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &mut Delivery<'_>,
-) -> sqlx::Result<bool> {
+) -> sqlx::Result<Option<Joined>> {
     if delivery.claims.is_empty() {
-        return Ok(false);
+        return Ok(None);
     }
     delivery.validate()?;
     if delivery.claims.iter().any(|claim| claim.isolation.is_some()) {
@@ -32,22 +38,24 @@ pub(crate) async fn claim_in_savepoint<DB: Store>(
 
     let frame = Frame::new(connection);
     let join = OpenJoin::new(&frame, delivery.consumer(), delivery.token);
-    let result = claim_with_retries::<DB>(connection, delivery, &join).await;
-    if let Ok(true) = result {
-        join.enter(|| delivery.new_messages().next().map(|index| witness(delivery, index)));
-        delivery.frame = Some(frame);
-        delivery.join = Some(join);
-    } else {
-        join.close();
+    delivery.frame = Some(frame);
+    match claim_with_retries::<DB>(connection, delivery, &join).await {
+        Ok(Some(savepoint)) => {
+            join.enter(|| delivery.new_messages().next().map(|index| witness(delivery, &savepoint, index)));
+            Ok(Some(Joined { savepoint, join }))
+        }
+        result => {
+            join.close();
+            result.map(|_| None)
+        }
     }
-    result
 }
 
 async fn claim_with_retries<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &mut Delivery<'_>,
     join: &OpenJoin,
-) -> sqlx::Result<bool> {
+) -> sqlx::Result<Option<Savepoint>> {
     let wait = delivery.wait().unwrap_or(DEFAULT_WAIT);
     let start = Instant::now();
     loop {
@@ -56,13 +64,12 @@ async fn claim_with_retries<DB: Store>(
             return Err(Error::NoTransaction { consumer: delivery.consumer() }.into());
         };
         let server = savepoint.server;
-        delivery.savepoint = savepoint;
-        join.enter(|| (delivery.claims.len() == 1).then(|| witness(delivery, 0)));
+        join.enter(|| (delivery.claims.len() == 1).then(|| witness(delivery, &savepoint, 0)));
         let limit = wait.saturating_sub(start.elapsed()).min(MAX_LOCK_WAIT);
         let result = try_claim::<DB>(connection, delivery, LockWait { server, limit }).await;
         let ended = match result {
-            Ok(()) if delivery.has_new_messages() => return Ok(true),
-            Ok(()) if delivery.has_advanced => release::<DB>(connection, delivery).await,
+            Ok(()) if delivery.has_new_messages() => return Ok(Some(savepoint)),
+            Ok(()) if delivery.has_advanced => release::<DB>(connection, delivery, &savepoint).await,
             _ => roll_back::<DB>(connection, delivery).await,
         };
         if let Err(error) = ended {
@@ -73,7 +80,7 @@ async fn claim_with_retries<DB: Store>(
         match result {
             Ok(()) => {
                 let synced = with_timeout(DB::sync_on_commit(connection, server)).await;
-                return synced.map(|()| false).map_err(|error| transaction_lost(delivery, &error));
+                return synced.map(|()| None).map_err(|error| transaction_lost(delivery, &error));
             }
             Err(error) if DB::classify(&error) == ErrorClass::Busy && start.elapsed() < wait => {
                 back_off(start.elapsed()).await;
@@ -92,38 +99,34 @@ async fn try_claim<DB: Store>(
     claims::decide::<DB>(connection, delivery, inserted, lock_wait).await
 }
 
-fn witness(delivery: &Delivery<'_>, index: usize) -> Witness {
+fn witness(delivery: &Delivery<'_>, savepoint: &Savepoint, index: usize) -> Witness {
     let token = delivery.claim_row(index).map_or(delivery.token, |row| row.token);
-    Witness {
-        claim: delivery.claims[index].clone(),
-        token,
-        find_hidden_work: delivery.savepoint.find_hidden_work.clone(),
-    }
+    Witness { claim: delivery.claims[index].clone(), token, find_hidden_work: savepoint.find_hidden_work.clone() }
 }
 
 /// Releases the savepoint or rolls back to it, after the handler has returned.
 pub(crate) async fn finish_savepoint<DB: Store>(
     connection: &mut DB::Connection,
-    delivery: &mut Delivery<'_>,
+    delivery: &Delivery<'_>,
+    joined: Joined,
     verdict: Verdict,
 ) -> sqlx::Result<()> {
     delivery.record_handler_time();
-    let Some(join) = delivery.join.take() else { unreachable!("the handler runs only after a successful claim") };
-    let result = release_or_roll_back::<DB>(connection, delivery, verdict, &join).await;
-    join.close();
+    let result = release_or_roll_back::<DB>(connection, delivery, &joined, verdict).await;
+    joined.join.close();
     result
 }
 
 async fn release_or_roll_back<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &Delivery<'_>,
+    Joined { savepoint, join }: &Joined,
     verdict: Verdict,
-    join: &OpenJoin,
 ) -> sqlx::Result<()> {
     let consumer = delivery.consumer();
     let mut result = Ok(());
     if verdict == Verdict::Commit {
-        let Err(error) = release::<DB>(connection, delivery).await else {
+        let Err(error) = release::<DB>(connection, delivery, savepoint).await else {
             join.settle();
             return Ok(());
         };
@@ -146,8 +149,12 @@ async fn release_or_roll_back<DB: Store>(
     }
 }
 
-async fn release<DB: Store>(connection: &mut DB::Connection, delivery: &Delivery<'_>) -> sqlx::Result<()> {
-    let release = &delivery.savepoint.release;
+async fn release<DB: Store>(
+    connection: &mut DB::Connection,
+    delivery: &Delivery<'_>,
+    savepoint: &Savepoint,
+) -> sqlx::Result<()> {
+    let release = &savepoint.release;
     match prepare_commit::<DB>(connection, delivery).await? {
         Some(sql) => send::<DB>(connection, &format!("{sql}; {release}")).await,
         None => send::<DB>(connection, release).await,

@@ -68,7 +68,6 @@ pub(crate) enum Owner {
 }
 
 /// The savepoint of a joined delivery.
-#[derive(Default)]
 pub(crate) struct Savepoint {
     pub(crate) server: Server,
     /// The SQL that releases it.

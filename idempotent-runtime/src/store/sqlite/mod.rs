@@ -80,7 +80,11 @@ impl Store for Sqlite {
             }
             Err(error) if primary_code(&error) == Some(SQLITE_ERROR) => {
                 connection.execute(AssertSqlSafe(format!("SAVEPOINT {name}"))).await?;
-                Ok(Some(Savepoint { release: format!("RELEASE {name}"), ..Savepoint::default() }))
+                Ok(Some(Savepoint {
+                    server: Server::Standard,
+                    release: format!("RELEASE {name}"),
+                    find_hidden_work: None,
+                }))
             }
             Err(error) => Err(error),
         }

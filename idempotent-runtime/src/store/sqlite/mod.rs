@@ -10,7 +10,9 @@ mod sql;
 
 use std::time::Duration;
 
-use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Row as _, Sqlite, SqliteConnection, SqliteTransaction};
+use sqlx::{
+    AssertSqlSafe, Connection as _, Executor as _, FromRow, Row as _, Sqlite, SqliteConnection, SqliteTransaction,
+};
 
 use self::errors::{SQLITE_ERROR, primary_code};
 use self::sql::cacheable_chunks;
@@ -98,7 +100,7 @@ impl Store for Sqlite {
         let mut inserted = Inserted::default();
         for chunk in cacheable_chunks(claims) {
             // RETURNING would build a temporary table for each statement, and the count usually says enough.
-            let count = sql::insert_claims(chunk).build().execute(&mut *connection).await?.rows_affected();
+            let count = sql::insert_claims(chunk).execute(&mut *connection).await?.rows_affected();
             if count == chunk.len() as u64 {
                 inserted.tokens.extend(chunk.iter().map(|claim| claim.token));
             } else if count > 0 {
@@ -117,14 +119,15 @@ impl Store for Sqlite {
     ) -> sqlx::Result<Vec<StoredClaim>> {
         let mut stored = Vec::new();
         for chunk in cacheable_chunks(claims) {
-            let rows = sql::fetch_claims(chunk).build_query_as().fetch_all(&mut *connection).await?;
-            stored.extend(rows.into_iter().map(StoredClaim::new));
+            for row in sql::fetch_claims(chunk).fetch_all(&mut *connection).await? {
+                stored.push(StoredClaim::new(FromRow::from_row(&row)?));
+            }
         }
         Ok(stored)
     }
 
     async fn delete(connection: &mut SqliteConnection, table: Table, keys: &[PrimaryKey<'_>]) -> sqlx::Result<()> {
-        sql::delete(table, keys).build().persistent(false).execute(connection).await.map(drop)
+        sql::delete(table, keys).persistent(false).execute(connection).await.map(drop)
     }
 
     async fn store_values(
@@ -147,8 +150,9 @@ impl Store for Sqlite {
     ) -> sqlx::Result<Vec<StoredPosition>> {
         let mut stored = Vec::new();
         for chunk in cacheable_chunks(positions) {
-            let rows = sql::upsert_positions(chunk, on_conflict).build_query_as().fetch_all(&mut *connection).await?;
-            stored.extend(rows.into_iter().map(StoredPosition::new));
+            for row in sql::upsert_positions(chunk, on_conflict).fetch_all(&mut *connection).await? {
+                stored.push(StoredPosition::new(FromRow::from_row(&row)?));
+            }
         }
         Ok(stored)
     }

@@ -1,9 +1,13 @@
 //! SQLite's statements for claims and positions.
 
-use sqlx::{QueryBuilder, Sqlite};
+use sqlx::query::Query;
+use sqlx::sqlite::SqliteArguments;
+use sqlx::{AssertSqlSafe, Sqlite};
 
 use crate::store::rows::{NewClaim, NewPosition, PrimaryKey, Table};
 use crate::store::upsert::OnConflict;
+
+type SqliteQuery = Query<'static, Sqlite, SqliteArguments>;
 
 pub(super) const STORE_VALUE: &str = "
     UPDATE processed_messages SET value = $1
@@ -34,55 +38,58 @@ pub(super) fn cacheable_chunks<R>(mut rows: &[R]) -> Vec<&[R]> {
     chunks
 }
 
-pub(super) fn insert_claims(claims: &[NewClaim<'_>]) -> QueryBuilder<Sqlite> {
-    let mut query =
-        QueryBuilder::new("INSERT INTO processed_messages (consumer, sender, key, token, fingerprint, expires_at) ");
-    query.push_values(claims, |mut row, claim| {
-        let key = claim.primary_key;
-        row.push_bind(key.consumer).push_bind(key.sender).push_bind(key.name);
-        row.push_bind(claim.token).push_bind(claim.fingerprint);
-        // In Julian days, of which 2440587.5 had passed by 1970.
-        row.push("strftime('%Y-%m-%d %H:%M:%f', max(julianday('now'), 2440587.5 + ");
-        row.push_bind_unseparated(claim.occurred_at.unwrap_or(0));
-        row.push_unseparated(" / 86400e6) + ");
-        row.push_bind_unseparated(claim.retention);
-        row.push_unseparated(" / 86400e6)");
-    });
-    query.push(" ON CONFLICT (consumer, sender, key) DO NOTHING");
-    query
+pub(super) fn insert_claims(claims: &[NewClaim<'_>]) -> SqliteQuery {
+    // The expiry is computed in Julian days, of which 2440587.5 had passed by 1970.
+    const ROW: &str = "(?, ?, ?, ?, ?,
+        strftime('%Y-%m-%d %H:%M:%f', max(julianday('now'), 2440587.5 + ? / 86400e6) + ? / 86400e6))";
+    let sql = format!(
+        "INSERT INTO processed_messages (consumer, sender, key, token, fingerprint, expires_at) VALUES {}
+        ON CONFLICT (consumer, sender, key) DO NOTHING",
+        repeat(ROW, claims.len())
+    );
+    claims.iter().fold(sqlx::query(AssertSqlSafe(sql)), |query, claim| {
+        bind_key(query, claim.primary_key)
+            .bind(claim.token)
+            .bind(claim.fingerprint)
+            .bind(claim.occurred_at.unwrap_or(0))
+            .bind(claim.retention)
+    })
 }
 
-pub(super) fn fetch_claims(claims: &[PrimaryKey<'_>]) -> QueryBuilder<Sqlite> {
+pub(super) fn fetch_claims(claims: &[PrimaryKey<'_>]) -> SqliteQuery {
     in_keys(
         "SELECT consumer, sender, key, token, fingerprint, value FROM processed_messages WHERE (consumer, sender, key)",
         claims,
     )
 }
 
-pub(super) fn delete(Table { name, name_column }: Table, keys: &[PrimaryKey<'_>]) -> QueryBuilder<Sqlite> {
+pub(super) fn delete(Table { name, name_column }: Table, keys: &[PrimaryKey<'_>]) -> SqliteQuery {
     in_keys(&format!("DELETE FROM {name} WHERE (consumer, sender, {name_column})"), keys)
 }
 
-pub(super) fn upsert_positions(positions: &[NewPosition<'_>], on_conflict: OnConflict) -> QueryBuilder<Sqlite> {
-    let mut query = QueryBuilder::new(
-        "INSERT INTO processed_messages_positions AS last (consumer, sender, entity, number, token) ",
+pub(super) fn upsert_positions(positions: &[NewPosition<'_>], on_conflict: OnConflict) -> SqliteQuery {
+    let sql = format!(
+        "INSERT INTO processed_messages_positions AS last (consumer, sender, entity, number, token) VALUES {}
+        {}
+        RETURNING consumer, sender, entity, number, token",
+        repeat("(?, ?, ?, ?, ?)", positions.len()),
+        on_conflict.clause()
     );
-    query.push_values(positions, |mut row, position| {
-        let key = position.primary_key;
-        row.push_bind(key.consumer).push_bind(key.sender).push_bind(key.name);
-        row.push_bind(position.number).push_bind(position.token);
-    });
-    query.push(format_args!(" {} RETURNING consumer, sender, entity, number, token", on_conflict.clause()));
-    query
+    positions.iter().fold(sqlx::query(AssertSqlSafe(sql)), |query, position| {
+        bind_key(query, position.primary_key).bind(position.number).bind(position.token)
+    })
 }
 
 /// Appends `IN` and the keys to a statement. Without the inner `SELECT`, SQLite would scan the table.
-fn in_keys(statement: &str, keys: &[PrimaryKey<'_>]) -> QueryBuilder<Sqlite> {
-    let mut query = QueryBuilder::new(statement);
-    query.push(" IN (SELECT * FROM (");
-    query.push_values(keys, |mut row, key| {
-        row.push_bind(key.consumer).push_bind(key.sender).push_bind(key.name);
-    });
-    query.push("))");
-    query
+fn in_keys(statement: &str, keys: &[PrimaryKey<'_>]) -> SqliteQuery {
+    let sql = format!("{statement} IN (SELECT * FROM (VALUES {}))", repeat("(?, ?, ?)", keys.len()));
+    keys.iter().copied().fold(sqlx::query(AssertSqlSafe(sql)), bind_key)
+}
+
+fn repeat(row: &str, count: usize) -> String {
+    vec![row; count].join(", ")
+}
+
+fn bind_key(query: SqliteQuery, key: PrimaryKey<'_>) -> SqliteQuery {
+    query.bind(key.consumer).bind(key.sender).bind(key.name)
 }

@@ -46,7 +46,16 @@ impl Store for Postgres {
             Some(level) => format!("BEGIN ISOLATION LEVEL {}; {DECLARE_SENTINEL}", level.as_sql()),
             None => format!("BEGIN; {DECLARE_SENTINEL}"),
         };
-        Ok((connection.begin_with(AssertSqlSafe(sql)).await?, None))
+        let mut transaction = connection.begin_with(AssertSqlSafe(sql)).await?;
+        let Some(claim) = options.claim.filter(|_| options.lock_wait.server != Server::Citus) else {
+            return Ok((transaction, None));
+        };
+        let query = bind_claim(bounded_query(sql::INSERT_FIRST_CLAIM, options.lock_wait), &claim);
+        let Some(row) = query.fetch_optional(&mut *transaction).await? else {
+            return Ok((transaction, Some(Inserted::default())));
+        };
+        let scope = Scope { role: row.try_get(0)?, search_path: row.try_get(1)? };
+        Ok((transaction, Some(Inserted { tokens: vec![claim.token], scope: Some(scope) })))
     }
 
     /// Does nothing: dropping the transaction has queued a ROLLBACK, and PostgreSQL flushes a commit before showing it.
@@ -89,10 +98,7 @@ impl Store for Postgres {
         claims: &[NewClaim<'_>],
         lock_wait: LockWait,
     ) -> sqlx::Result<Inserted> {
-        let query = match claims {
-            [claim] => bind_claim(bounded_query(sql::INSERT_CLAIM, lock_wait), claim),
-            _ => bind_claims(bounded_query(sql::INSERT_CLAIMS, lock_wait), claims),
-        };
+        let query = bind_claims(bounded_query(sql::INSERT_CLAIMS, lock_wait), claims);
         let row = fetch_bounded(connection, query, lock_wait).await?.pop().ok_or(sqlx::Error::RowNotFound)?;
         let scope = Scope { role: row.try_get("role")?, search_path: row.try_get("search_path")? };
         Ok(Inserted { tokens: row.try_get("tokens")?, scope: Some(scope) })

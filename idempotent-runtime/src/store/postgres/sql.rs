@@ -10,24 +10,21 @@
 use crate::store::rows::Table;
 use crate::store::upsert::OnConflict;
 
-/// Inserts a claim unless it exists. `greatest` ignores a NULL `occurred_at`.
-pub(super) const INSERT_CLAIM: &str = "
-    WITH written AS (
-        INSERT INTO processed_messages (consumer, sender, key, token, fingerprint, expires_at)
-        SELECT $2, $3, $4, $5, $6,
-            greatest(clock_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond')
-                + $8 * interval '1 microsecond'
-        ON CONFLICT (consumer, sender, key) DO NOTHING
-        RETURNING token
-    )
-    SELECT set_config('lock_timeout', $1, true),
-        ARRAY(SELECT token FROM written) AS tokens,
-        set_config('lock_timeout', previous, true),
-        current_setting('role') AS role,
-        current_setting('search_path') AS search_path
-    FROM current_setting('lock_timeout') AS previous";
+/// Inserts the only claim of a new transaction. `greatest` ignores a NULL `occurred_at`.
+///
+/// [`INSERT_CLAIMS`] would slow a single delivery by about 6%. This needs no CTE, because it restores `lock_timeout` only if
+/// it inserts the row. After a duplicate, the rollback does that.
+pub(super) const INSERT_FIRST_CLAIM: &str = "
+    INSERT INTO processed_messages (consumer, sender, key, token, fingerprint, expires_at)
+    SELECT $2, $3, $4, $5, $6,
+        greatest(clock_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond') + $8 * interval '1 microsecond'
+    WHERE set_config('idempotent.lock_timeout', current_setting('lock_timeout'), true)
+        || set_config('lock_timeout', $1, true) IS NOT NULL
+    ON CONFLICT (consumer, sender, key) DO NOTHING
+    RETURNING current_setting('role'), current_setting('search_path'),
+        set_config('lock_timeout', current_setting('idempotent.lock_timeout'), true)";
 
-/// [`INSERT_CLAIM`] with an array for each parameter. Arrays of one element would slow a single delivery by about 4%.
+/// Inserts the claims that do not exist.
 pub(super) const INSERT_CLAIMS: &str = "
     WITH written AS (
         INSERT INTO processed_messages (consumer, sender, key, token, fingerprint, expires_at)

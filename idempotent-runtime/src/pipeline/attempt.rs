@@ -18,17 +18,8 @@ use crate::store::interface::{BeginOptions, LockWait, Server, Store};
 use crate::store::request::execute_checked;
 use crate::store::timeout::{DEFAULT_WAIT, RETRY_TIMEOUT, with_timeout};
 
-/// Why an attempt left nothing for the handler to do.
-pub(crate) enum Unclaimed {
-    NothingNew,
-    Failed(sqlx::Error),
-}
-
-impl From<sqlx::Error> for Unclaimed {
-    fn from(error: sqlx::Error) -> Self {
-        Self::Failed(error)
-    }
-}
+/// Why an attempt left nothing for the handler to do: its error, or `None` if no message is new.
+pub(crate) type Unclaimed = Option<sqlx::Error>;
 
 /// What follows such an attempt.
 pub(crate) enum Next {
@@ -92,7 +83,7 @@ impl<'p, DB: Store> Attempts<'p, DB> {
     /// transaction that this one may return borrows the connection.
     pub(crate) async fn begin_and_claim(&mut self, delivery: &mut Delivery<'_>) -> Result<Claimed<'_, DB>, Unclaimed> {
         if delivery.claims.is_empty() {
-            return Err(Unclaimed::NothingNew);
+            return Err(None);
         }
         delivery.validate()?;
         let guard = self.acquire(delivery).await?;
@@ -119,27 +110,21 @@ impl<'p, DB: Store> Attempts<'p, DB> {
         if delivery.has_advanced {
             with_timeout(execute_checked::<DB>(&mut transaction, DB::COMMIT)).await?;
         }
-        Err(Unclaimed::NothingNew)
+        Err(None)
     }
 
     /// Releases the connection of an attempt that claimed nothing, and decides whether to skip, try again or fail.
     pub(crate) async fn resolve(&mut self, delivery: &mut Delivery<'_>, unclaimed: Unclaimed) -> sqlx::Result<Next> {
-        match (unclaimed, self.guard.take()) {
-            // There were no messages.
-            (Unclaimed::NothingNew, None) => {}
-            // A claim was invalid, or the pool failed.
-            (Unclaimed::Failed(error), None) => return Err(error),
-            (Unclaimed::NothingNew, Some(mut guard)) => {
-                with_timeout(DB::end_skipped(guard.connection(), self.server, None)).await?;
-                guard.release();
+        // Without a connection, there were no messages, a claim was invalid, or the pool failed.
+        let Some(mut guard) = self.guard.take() else { return unclaimed.map_or(Ok(Next::Skip), Err) };
+        if let Some(error) = unclaimed {
+            if !self.is_duplicate(guard.connection(), delivery, &error).await? {
+                return self.retry_or_fail(guard, delivery, error).await;
             }
-            (Unclaimed::Failed(error), Some(mut guard)) => {
-                if !self.is_duplicate(guard.connection(), delivery, &error).await? {
-                    return self.retry_or_fail(guard, delivery, error).await;
-                }
-                guard.release();
-            }
+        } else {
+            with_timeout(DB::end_skipped(guard.connection(), self.server, None)).await?;
         }
+        guard.release();
         Ok(Next::Skip)
     }
 

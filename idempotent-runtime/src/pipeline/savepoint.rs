@@ -39,16 +39,13 @@ pub(crate) async fn claim_in_savepoint<DB: Store>(
     let frame = Frame::new(connection);
     let join = OpenJoin::new(&frame, delivery.consumer(), delivery.token);
     delivery.frame = Some(frame);
-    match claim_with_retries::<DB>(connection, delivery, &join).await {
-        Ok(Some(savepoint)) => {
-            join.enter(|| delivery.new_messages().next().map(|index| witness(delivery, &savepoint, index)));
-            Ok(Some(Joined { savepoint, join }))
-        }
-        result => {
-            join.close();
-            result.map(|_| None)
-        }
-    }
+    let result = claim_with_retries::<DB>(connection, delivery, &join).await;
+    let Ok(Some(savepoint)) = result else {
+        join.close();
+        return result.map(|_| None);
+    };
+    join.enter(|| delivery.new_messages().next().map(|index| witness(delivery, &savepoint, index)));
+    Ok(Some(Joined { savepoint, join }))
 }
 
 async fn claim_with_retries<DB: Store>(

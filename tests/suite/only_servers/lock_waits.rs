@@ -1,8 +1,8 @@
 //! Lock waits and deadlocks.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use idempotent_runtime::{Disposition, Error, deliver_each};
+use idempotent_runtime::{Claim, Disposition, Error, Outcome, deliver, deliver_each, join};
 use sqlx::{AssertSqlSafe, Executor as _};
 use tokio::sync::Barrier;
 
@@ -33,6 +33,28 @@ async fn claim_wait_times_out_and_restores_settings() {
     }
     holder.rollback().await.unwrap();
     assert!(world.deliver("m").await.unwrap().is_processed());
+}
+
+#[tokio::test]
+async fn the_wait_for_an_entity_is_limited_and_the_limit_does_not_reach_the_handler() {
+    let world = World::with(beginning_with(crate::SET_LIMIT)).await;
+    let before = settings(&world.pool).await;
+    let version = |number: i64| Claim::in_sequence("tests", "ledger", number).unwrap().wait(Duration::from_millis(100));
+    let settings_of = async |tx: &mut Tx<'_>| Ok::<_, sqlx::Error>(settings(&mut **tx).await);
+    let mut holder = world.pool.begin().await.unwrap();
+    assert_eq!(join(&mut holder, &version(1), settings_of).await.unwrap(), Outcome::Processed(before.clone()));
+
+    // A message that only has to be newer advances its position at once. A consecutive one locks it first.
+    for claim in [version(2), version(2).consecutive_from(1)] {
+        let start = Instant::now();
+        let error = deliver(&world.pool, &claim, settings_of).await.unwrap_err();
+        assert!(matches!(Error::find(&error), Some(Error::InProgress { .. })), "{error}");
+        // The session's own lock timeout is one minute.
+        assert!(start.elapsed().as_secs() < 50);
+    }
+    holder.commit().await.unwrap();
+    let outcome = deliver(&world.pool, &version(2).consecutive_from(1), settings_of).await.unwrap();
+    assert_eq!(outcome, Outcome::Processed(before));
 }
 
 /// Both handlers ignore statement errors and keep writing.

@@ -1,13 +1,16 @@
 //! `wait`: how long a delivery waits for a concurrent one.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use idempotent_runtime::{Disposition, Error, Outcome, deliver, idempotent};
+use idempotent_runtime::{Disposition, Error, Outcome, deliver, idempotent, join};
+use sqlx::pool::PoolOptions;
 use sqlx::{Pool, Transaction};
 use tokio::time::sleep;
 
 use crate::Db;
+use crate::suite::batch::labels;
 use crate::suite::harness::{World, beginning_with, claim, drop_after, record, settings};
 
 #[idempotent(key = "{id}", wait = "0s", consumer = "tests.impatient")]
@@ -71,4 +74,35 @@ async fn duplicates_of_a_held_message_give_up_together() {
         assert_eq!(Disposition::of(&result.unwrap_err()), Disposition::Retry);
     }
     commit_later.abort();
+}
+
+/// If each made an attempt of its own, the last would answer long after its `wait`.
+#[tokio::test]
+async fn deliveries_whose_wait_has_passed_share_one_answer() {
+    const DELIVERIES: usize = 200;
+    static ATTEMPTS: AtomicUsize = AtomicUsize::new(0);
+
+    let options = PoolOptions::new().max_connections(1).before_acquire(|_, _| {
+        ATTEMPTS.fetch_add(1, Ordering::Relaxed);
+        Box::pin(async { Ok(true) })
+    });
+    let world = World::with(options).await;
+    let same_key = |_| claim("m");
+    let same_entity = |number: usize| claim(&number.to_string()).sequence("ledger", number + 1);
+    let mut holder = hold(&world, &["m"]).await;
+    join(&mut holder, &claim("first").sequence("ledger", 0), async |tx| record(tx, "first").await).await.unwrap();
+
+    for message in [same_key, same_entity] {
+        for wait in [Duration::ZERO, Duration::from_millis(50)] {
+            ATTEMPTS.store(0, Ordering::Relaxed);
+            let claims: Vec<_> = (0..DELIVERIES).map(|number| message(number).wait(wait)).collect();
+            let deliveries = claims.iter().map(|claim| deliver(&world.pool, claim, async |tx| record(tx, "m").await));
+            assert_eq!(labels(&join_all(deliveries).await), ["InProgress"; DELIVERIES]);
+            assert!(ATTEMPTS.load(Ordering::Relaxed) < DELIVERIES / 2, "{ATTEMPTS:?} attempts with {wait:?}");
+        }
+    }
+
+    holder.rollback().await.unwrap();
+    let outcome = deliver(&world.pool, &claim("m").wait(Duration::ZERO), async |tx| record(tx, "m").await).await;
+    assert_eq!(outcome.unwrap(), Outcome::Processed(()));
 }

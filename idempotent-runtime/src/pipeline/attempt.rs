@@ -175,6 +175,9 @@ impl<'p, DB: Store> Attempts<'p, DB> {
             _ => guard.abandon(),
         }
         if !should_retry {
+            if class == ErrorClass::Busy {
+                Turn::give_up(&mut self.turn, self.start);
+            }
             return Err(match class {
                 ErrorClass::Busy => Error::InProgress { consumer: delivery.consumer() }.into(),
                 _ => map_claim_error::<DB>(error, delivery.consumer()),

@@ -27,6 +27,16 @@ use crate::store::timeout::MAX_LOCK_WAIT;
 struct Queue {
     /// When the queue began waiting for the claim's current holder.
     blocked_since: Option<Instant>,
+    /// The database has said that the claim was still held at or after this time.
+    held_at: Option<Instant>,
+}
+
+impl Queue {
+    /// Returns whether the current holder is known to have outlasted the `wait` of a delivery.
+    fn has_outlasted(&self, arrival: Instant, wait: Duration) -> bool {
+        let (Some(blocked_since), Some(held_at)) = (self.blocked_since, self.held_at) else { return false };
+        held_at.saturating_duration_since(arrival.max(blocked_since)) > wait
+    }
 }
 
 /// The queues of one pool. A queue ends with its last delivery.
@@ -56,13 +66,19 @@ impl Turn {
     /// Waits until the earlier deliveries in the queue have got an answer or given up.
     ///
     /// They have the same `wait`, so behind one slow holder they give up before this one would. The `wait` starts again
-    /// with each new holder, so the total is limited to `wait` plus the pool's `acquire_timeout`. After that, this
-    /// returns `None`.
+    /// with each new holder, so the total is limited to `wait` plus the pool's `acquire_timeout`.
+    ///
+    /// Returns `None` after that limit, or if an earlier delivery found the claim held after this one's `wait` had passed.
+    /// Otherwise every delivery in a long queue would delay the rest by one more attempt.
     pub(super) async fn take<DB: Store>(pool: &Pool<DB>, claims: &[Claim], wait: Duration) -> Option<Self> {
         let row = PrimaryKey::of_position(&claims[0]).or(PrimaryKey::of_claim(&claims[0]));
         let queue = with_state(pool, |state| state.queues.get_or_create((row, claims.len(), wait)));
         let limit = wait.saturating_add(pool.options().get_acquire_timeout());
-        timeout(limit, queue.lock_owned()).await.ok().map(Self)
+        let arrival = Instant::now();
+        let queue = timeout(limit, queue.lock_owned()).await.ok()?;
+        // Calls with several messages share a queue by their first, and may be blocked by different ones.
+        let is_too_late = claims.len() == 1 && queue.has_outlasted(arrival, wait);
+        (!is_too_late).then_some(Self(queue))
     }
 
     /// Returns since when this queue has been waiting for the claim's current holder.
@@ -73,7 +89,14 @@ impl Turn {
     /// Ends the turn after the database has answered, so that the next delivery gets its full `wait`.
     pub(super) fn succeed(turn: &mut Option<Self>) {
         if let Some(Self(mut queue)) = turn.take() {
-            queue.blocked_since = None;
+            *queue = Queue::default();
+        }
+    }
+
+    /// Ends the turn of a delivery whose attempts, from `start` on, found the claim held.
+    pub(super) fn give_up(turn: &mut Option<Self>, start: Instant) {
+        if let Some(Self(mut queue)) = turn.take() {
+            queue.held_at = Some(start);
         }
     }
 }

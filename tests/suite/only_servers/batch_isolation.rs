@@ -20,12 +20,15 @@ const LOCK_BY_SELECT: &str = "SELECT id FROM accounts WHERE id = {account} FOR U
 const LOCK_BY_UPDATE: &str = "UPDATE accounts SET version = version + 1 WHERE id = {account}";
 
 /// Creates or restores three accounts with 100 cents each.
+///
+/// `DELETE` would leave the ledger's rows in InnoDB until its purge. Inserting such a key again takes a shared lock and
+/// then an exclusive one, and can deadlock with any reader that comes between the two.
 async fn reset_ledger(world: &World) {
     let sql = "
         CREATE TABLE IF NOT EXISTS accounts (id int PRIMARY KEY, version int);
         CREATE TABLE IF NOT EXISTS ledger (account int, entry varchar(40), cents int, PRIMARY KEY (account, entry));
         DELETE FROM accounts;
-        DELETE FROM ledger;
+        TRUNCATE ledger;
         INSERT INTO accounts VALUES (1, 0), (2, 0), (3, 0);
         INSERT INTO ledger VALUES (1, 'deposit', 100), (2, 'deposit', 100), (3, 'deposit', 100)";
     world.run(sql).await;

@@ -48,6 +48,9 @@ pub(crate) async fn run_round(engine: &str, seed: u32, log_path: &str) {
     // Keep the database alive until the checker closes standard input.
     println!("{}", round.database.url());
     let _ = io::stdin().read_line(&mut String::new());
+    if let Some(server) = &round.server {
+        fs::write(format!("{log_path}.server"), server.log()).expect("cannot save the server's log");
+    }
 }
 
 async fn create_tables(engine: &str, url: &str) -> sqlx::Result<()> {

@@ -9,7 +9,7 @@ use super::renames::warn_about_renames;
 use crate::database::Database;
 use crate::store::guard::{ConnectionGuard, read};
 use crate::store::interface::Server;
-use crate::store::request::fetch_text;
+use crate::store::request::{execute, fetch_text};
 use crate::store::schema::tables::{SchemaMismatch, State, Tables, not_migrated};
 use crate::store::schema::watchdog::while_active;
 use crate::store::timeout::with_timeout;
@@ -174,7 +174,7 @@ async fn apply_and_commit<DB: Database>(
         if let Some(mismatch) = tables.schema_mismatch() {
             DB::use_schema(connection, &mismatch.table_schema).await?;
         }
-        fetch_text::<DB>(connection, DB::CREATE_TABLES).await?;
+        execute::<DB>(connection, DB::CREATE_TABLES).await?;
     }
     if tables.any(&State::Format1) {
         tracing::info!("upgrading the tables from format 1");
@@ -183,7 +183,7 @@ async fn apply_and_commit<DB: Database>(
     if !tables.claims.has_expiry_index {
         DB::create_expiry_index(connection).await?;
     }
-    fetch_text::<DB>(connection, &DB::end_migration(server)).await.map(drop)
+    execute::<DB>(connection, &DB::end_migration(server)).await.map(drop)
 }
 
 /// Finds the tables, and fails if either is foreign. The connection must be in a transaction if `schema` is given.

@@ -95,6 +95,8 @@ pub(crate) enum Decision {
 }
 
 impl Work {
+    /// Keeps a message's JSON until the commit stores it.
+    ///
     /// This is a method so that the map's code is compiled here, and not in each crate that has handlers.
     pub(crate) fn keep_value(&mut self, index: usize, json: String) {
         self.values.insert(index, json);

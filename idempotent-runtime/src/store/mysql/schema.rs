@@ -8,7 +8,7 @@ use sqlx::mysql::MySqlDatabaseError;
 use sqlx::{MySql, MySqlConnection};
 
 use crate::store::interface::Server;
-use crate::store::request::fetch_text;
+use crate::store::request::execute;
 use crate::store::schema::interface::Schema;
 
 const UPGRADE_FORMAT_1: &str = include_str!("../../../migrations/mysql/0002_upgrade_format_1.sql");
@@ -70,11 +70,11 @@ impl Schema for MySql {
     }
 
     async fn upgrade_format_1(connection: &mut MySqlConnection) -> sqlx::Result<()> {
-        fetch_text::<Self>(connection, UPGRADE_FORMAT_1).await.map(drop)
+        execute::<Self>(connection, UPGRADE_FORMAT_1).await.map(drop)
     }
 
     async fn create_expiry_index(connection: &mut MySqlConnection) -> sqlx::Result<()> {
-        fetch_text::<Self>(connection, CREATE_EXPIRY_INDEX).await.map(drop)
+        execute::<Self>(connection, CREATE_EXPIRY_INDEX).await.map(drop)
     }
 
     fn is_contention(error: &dyn DatabaseError) -> bool {

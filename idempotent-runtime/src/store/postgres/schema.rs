@@ -4,7 +4,7 @@ use sqlx::error::DatabaseError;
 use sqlx::{PgConnection, Postgres};
 
 use crate::store::interface::Server;
-use crate::store::request::fetch_text;
+use crate::store::request::execute;
 use crate::store::schema::interface::{Schema, quote_identifier};
 
 const UPGRADE_FORMAT_1: &str = include_str!("../../../migrations/postgres/0002_upgrade_format_1.sql");
@@ -68,11 +68,11 @@ impl Schema for Postgres {
     }
 
     async fn upgrade_format_1(connection: &mut PgConnection) -> sqlx::Result<()> {
-        fetch_text::<Self>(connection, UPGRADE_FORMAT_1).await.map(drop)
+        execute::<Self>(connection, UPGRADE_FORMAT_1).await.map(drop)
     }
 
     async fn create_expiry_index(connection: &mut PgConnection) -> sqlx::Result<()> {
-        fetch_text::<Self>(connection, CREATE_EXPIRY_INDEX).await.map(drop)
+        execute::<Self>(connection, CREATE_EXPIRY_INDEX).await.map(drop)
     }
 
     async fn use_schema(connection: &mut PgConnection, name: &str) -> sqlx::Result<()> {
@@ -91,9 +91,7 @@ impl Schema for Postgres {
                 let message = format!("permission denied for schema {name:?}: grant USAGE on it to this account");
                 Err(sqlx::Error::Configuration(message.into()))
             }
-            None => {
-                fetch_text::<Self>(connection, &format!("CREATE SCHEMA {}", quote_identifier(name))).await.map(drop)
-            }
+            None => execute::<Self>(connection, &format!("CREATE SCHEMA {}", quote_identifier(name))).await.map(drop),
         }
     }
 

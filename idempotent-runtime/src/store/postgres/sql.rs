@@ -1,7 +1,7 @@
 //! PostgreSQL's statements for claims and positions.
 //!
-//! Those that begin with `WITH written` can wait for another delivery. They limit that wait to `$1` in three steps, which
-//! as separate statements would cost two more round trips:
+//! An `INSERT` can wait for another delivery. The statements that begin with `WITH written` limit that wait to `$1` in three
+//! steps, which as separate statements would cost two more round trips:
 //!
 //! 1. `set_config` sets `lock_timeout`.
 //! 2. `ARRAY(SELECT token FROM written)` runs the `INSERT` to its end. PostgreSQL does not start it until then.
@@ -10,10 +10,10 @@
 use crate::store::rows::Table;
 use crate::store::upsert::OnConflict;
 
-/// Inserts the only claim of a new transaction. `greatest` ignores a NULL `occurred_at`.
+/// Inserts the only claim of a new transaction, and waits at most `$1` for it. `greatest` ignores a NULL `occurred_at`.
 ///
-/// [`INSERT_CLAIMS`] would slow a single delivery by about 6%. This needs no CTE, because it restores `lock_timeout` only if
-/// it inserts the row. After a duplicate, the rollback does that.
+/// The CTE and the arrays of [`INSERT_CLAIMS`] would slow every single delivery. This needs no CTE, because it restores
+/// `lock_timeout` only if it inserts the row. After a duplicate, the rollback does that.
 pub(super) const INSERT_FIRST_CLAIM: &str = "
     INSERT INTO processed_messages (consumer, sender, key, token, fingerprint, expires_at)
     SELECT $2, $3, $4, $5, $6,

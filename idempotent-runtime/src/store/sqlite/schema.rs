@@ -4,7 +4,7 @@ use sqlx::error::DatabaseError;
 use sqlx::{Sqlite, SqliteConnection};
 
 use crate::store::interface::Server;
-use crate::store::request::fetch_text;
+use crate::store::request::{execute, fetch_text};
 use crate::store::schema::interface::{Schema, quote_identifier};
 
 const UPGRADE_FORMAT_1: &str = include_str!("../../../migrations/sqlite/0002_upgrade_format_1.sql");
@@ -54,11 +54,11 @@ impl Schema for Sqlite {
         let objects: Vec<(String, String, String)> =
             sqlx::query_as(INDEXES_AND_TRIGGERS).fetch_all(&mut *connection).await?;
         for (kind, name, _) in &objects {
-            fetch_text::<Self>(connection, &format!("DROP {kind} {}", quote_identifier(name))).await?;
+            execute::<Self>(connection, &format!("DROP {kind} {}", quote_identifier(name))).await?;
         }
-        fetch_text::<Self>(connection, UPGRADE_FORMAT_1).await?;
+        execute::<Self>(connection, UPGRADE_FORMAT_1).await?;
         for (_, _, definition) in &objects {
-            fetch_text::<Self>(connection, definition).await?;
+            execute::<Self>(connection, definition).await?;
         }
         Ok(())
     }
@@ -72,7 +72,7 @@ impl Schema for Sqlite {
             suffix += 1;
             name = format!("{EXPIRY_INDEX_NAME}_{suffix}");
         }
-        fetch_text::<Self>(connection, &CREATE_EXPIRY_INDEX.replace(EXPIRY_INDEX_NAME, &name)).await.map(drop)
+        execute::<Self>(connection, &CREATE_EXPIRY_INDEX.replace(EXPIRY_INDEX_NAME, &name)).await.map(drop)
     }
 
     fn is_contention(error: &dyn DatabaseError) -> bool {

@@ -7,6 +7,8 @@ use pulldown_cmark::{BrokenLink, Event, Options, Parser, Tag, TagEnd};
 
 use crate::fixture::repository;
 
+const CRATES: [&str; 2] = ["idempotent-macros", "idempotent-runtime"];
+
 fn markdown_files(directory: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory).unwrap() {
@@ -57,9 +59,17 @@ fn is_missing_path(code: &str) -> bool {
     is_path && !code.contains([' ', '*', '{']) && !repository().join(code).exists()
 }
 
+/// In a page that rustdoc includes, a code span in brackets links to an API item. `cargo doc` checks that it exists.
+fn is_api_link(file: &Path, label: &str) -> bool {
+    let is_in_rustdoc = CRATES.iter().any(|name| file.starts_with(repository().join(name).join("src")));
+    is_in_rustdoc && label.starts_with('`') && label.ends_with('`')
+}
+
 fn broken_links(file: &Path) -> Vec<String> {
     let page = fs::read_to_string(file).unwrap();
-    let undefined = |link: BrokenLink<'_>| Some((format!("[{}]", link.reference).into(), "".into()));
+    let undefined = |link: BrokenLink<'_>| {
+        (!is_api_link(file, &link.reference)).then(|| (format!("[{}]", link.reference).into(), "".into()))
+    };
     Parser::new_with_broken_link_callback(&page, Options::ENABLE_TABLES, Some(undefined))
         .filter_map(|event| match event {
             Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) if !resolves(file, &dest_url) => {
@@ -86,7 +96,7 @@ fn every_relative_link_resolves() {
 fn missing_files_anchors_and_labels_are_found() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("page.md");
-    let page = "# A `b`, c\n[ok](page.md#a-b-c) [x](gone.md) [x](#gone) [x][gone] `docs/gone.md`";
+    let page = "# A `b`, c\n[ok](page.md#a-b-c) [x](gone.md) [x](#gone) [x][gone] `docs/gone.md` [`Outcome`]";
     fs::write(&file, page).unwrap();
-    assert_eq!(broken_links(&file), ["gone.md", "#gone", "[gone]", "docs/gone.md"]);
+    assert_eq!(broken_links(&file), ["gone.md", "#gone", "[gone]", "docs/gone.md", "[`Outcome`]"]);
 }

@@ -10,7 +10,7 @@ fn the_public_api_is_as_committed() {
         .args(["rustdoc", "--package=idempotent-runtime", "--all-features", "--"])
         .args(["-Zunstable-options", "--output-format=json"])
         // JSON is unstable. If all of cargo knew that it is allowed here, it would build every dependency anew.
-        .env("RUSTDOC", concat!(env!("CARGO_MANIFEST_DIR"), "/unstable_rustdoc"))
+        .env("RUSTDOC", concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/unstable_rustdoc"))
         .status();
     assert!(status.unwrap().success());
 

@@ -1,16 +1,8 @@
 //! Runs the suite on MariaDB or MySQL. Only MariaDB executes `/*M! … */`, and only MySQL executes `/*!80000 … */`.
 
-mod claim_insert_concurrency;
-mod commit_unknown;
-mod contention;
-mod lost_connections;
 mod only_galera;
 mod only_mariadb;
 mod only_servers;
-mod purge_concurrency;
-mod reply_timeouts;
-mod round_trips;
-mod session_clocks;
 #[path = "suite.rs"]
 mod suite;
 

@@ -1,16 +1,7 @@
 //! Runs the suite on PostgreSQL.
 
-mod claim_insert_concurrency;
-mod commit_unknown;
-mod contention;
-mod lost_connections;
 mod only_postgres;
 mod only_servers;
-mod purge_concurrency;
-mod reply_timeouts;
-mod round_trips;
-mod server_log;
-mod session_clocks;
 #[path = "suite.rs"]
 mod suite;
 

@@ -4,6 +4,7 @@ mod citus;
 mod commit;
 mod deferred_in_batch;
 mod pgbouncer;
+mod server_log;
 mod session_settings;
 mod set_local;
 mod shared_transactions;

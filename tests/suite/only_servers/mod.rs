@@ -1,7 +1,15 @@
-//! Tests that need concurrent writers, which SQLite does not support.
+//! Tests that need concurrent writers or a network, which SQLite does not have.
 
 mod batch_contention;
 mod batch_isolation;
 mod cancellation;
+mod claim_insert_concurrency;
+mod commit_unknown;
+mod contention;
 mod lock_waits;
+mod lost_connections;
 mod outside_effects;
+mod purge_concurrency;
+mod reply_timeouts;
+mod round_trips;
+mod session_clocks;

@@ -1,50 +1,10 @@
-//! The benchmark's own tables and SQL.
+//! Runs the benchmark's own SQL.
 
 use sqlx::{AssertSqlSafe, MySql, Pool, Postgres, QueryBuilder, Result, Sqlite};
 
+use crate::dialect::Dialect;
+
 pub(crate) const ACCOUNTS: i32 = 1000;
-
-/// SQL that differs between databases.
-pub(crate) trait Dialect {
-    const TRUNCATE: &str = "TRUNCATE";
-    const CREDIT: &str = "UPDATE accounts SET cents = cents + 1 WHERE id = $1";
-    /// Ends an `INSERT` that adds to many accounts.
-    const CREDIT_ALL_END: &str = "ON CONFLICT (id) DO UPDATE SET cents = accounts.cents + excluded.cents";
-    /// Books one side of a transfer.
-    const BOOK: &str = "UPDATE accounts SET cents = cents + $1, bookings = bookings + 1 WHERE id = $2";
-    /// A deposit adds a cent, and a transfer two bookings.
-    const EFFECTS: &str = "SELECT sum(cents) + sum(bookings) / 2 FROM accounts";
-    const CLAIM: &str = "INSERT INTO inbox VALUES ('bench.credit', '', $1) ON CONFLICT DO NOTHING";
-    const CLAIM_BATCH_START: &str = "INSERT INTO inbox ";
-    const CLAIM_BATCH_END: &str = " ON CONFLICT DO NOTHING RETURNING id";
-    /// Session settings for a table with millions of rows.
-    const LARGE_TABLE_SETTINGS: Option<&str> = None;
-    /// The size of the library's claims table, including its indexes.
-    const TABLE_BYTES: &str;
-}
-
-impl Dialect for Postgres {
-    const TABLE_BYTES: &str = "SELECT pg_total_relation_size('processed_messages')";
-}
-
-impl Dialect for MySql {
-    const CREDIT: &str = "UPDATE accounts SET cents = cents + 1 WHERE id = ?";
-    const CREDIT_ALL_END: &str = "ON DUPLICATE KEY UPDATE cents = cents + VALUES(cents)";
-    const BOOK: &str = "UPDATE accounts SET cents = cents + ?, bookings = bookings + 1 WHERE id = ?";
-    const EFFECTS: &str = "SELECT CAST(sum(cents) + sum(bookings) / 2 AS signed) FROM accounts";
-    const CLAIM: &str = "INSERT IGNORE INTO inbox VALUES ('bench.credit', '', ?)";
-    const CLAIM_BATCH_START: &str = "INSERT IGNORE INTO inbox ";
-    const CLAIM_BATCH_END: &str = " RETURNING id";
-    const TABLE_BYTES: &str = "SELECT CAST(file_size AS signed) FROM information_schema.innodb_sys_tablespaces \
-        WHERE name = concat(database(), '/processed_messages')";
-}
-
-impl Dialect for Sqlite {
-    const TRUNCATE: &str = "DELETE FROM";
-    const LARGE_TABLE_SETTINGS: Option<&str> =
-        Some("PRAGMA journal_mode = WAL; PRAGMA cache_size = -1000000; PRAGMA wal_autocheckpoint = 100000");
-    const TABLE_BYTES: &str = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size";
-}
 
 /// Runs a [`Dialect`]'s statements, so that generic callers need none of sqlx's trait bounds.
 pub(crate) trait Backend: idempotent_runtime::Database + Dialect {
@@ -61,6 +21,26 @@ pub(crate) trait Backend: idempotent_runtime::Database + Dialect {
 
     /// Inserts hand-written claims in one statement. Returns the new ids.
     fn insert_ids(connection: &mut Self::Connection, ids: &[&str]) -> impl Future<Output = Result<Vec<String>>> + Send;
+
+    /// Inserts a hand-written claim for an event from this time. If it is new, returns the server's time. Both are in
+    /// Unix seconds.
+    fn insert_dated_id(
+        connection: &mut Self::Connection,
+        id: &str,
+        created: i64,
+    ) -> impl Future<Output = Result<Option<i64>>> + Send;
+
+    fn store_value(connection: &mut Self::Connection, id: &str, value: &str)
+    -> impl Future<Output = Result<()>> + Send;
+
+    fn fetch_value(connection: &mut Self::Connection, id: &str) -> impl Future<Output = Result<String>> + Send;
+
+    /// Moves a hand-written position. Returns `false` if the number is stale.
+    fn advance(
+        connection: &mut Self::Connection,
+        entity: u64,
+        number: i64,
+    ) -> impl Future<Output = Result<bool>> + Send;
 }
 
 macro_rules! impl_backend {
@@ -83,15 +63,32 @@ macro_rules! impl_backend {
             }
 
             async fn insert_id(connection: &mut Self::Connection, id: &str) -> Result<bool> {
-                Ok(sqlx::query(<Self as Dialect>::CLAIM).bind(id).execute(connection).await?.rows_affected() == 1)
+                Ok(sqlx::query(Self::INSERT_ID).bind(id).execute(connection).await?.rows_affected() == 1)
             }
 
             async fn insert_ids(connection: &mut Self::Connection, ids: &[&str]) -> Result<Vec<String>> {
-                let mut insert = QueryBuilder::<Self>::new(Self::CLAIM_BATCH_START);
+                let mut insert = QueryBuilder::<Self>::new(Self::INSERT_IDS_START);
                 insert.push_values(ids, |mut row, id| {
-                    row.push("'bench.credit', ''").push_bind(*id);
+                    row.push("'bench.credit'").push_bind(*id).push(Self::EXPIRY);
                 });
-                insert.push(Self::CLAIM_BATCH_END).build_query_scalar().fetch_all(connection).await
+                insert.push(Self::INSERT_IDS_END).build_query_scalar().fetch_all(connection).await
+            }
+
+            async fn insert_dated_id(connection: &mut Self::Connection, id: &str, created: i64) -> Result<Option<i64>> {
+                sqlx::query_scalar(Self::INSERT_DATED_ID).bind(id).bind(created).fetch_optional(connection).await
+            }
+
+            async fn store_value(connection: &mut Self::Connection, id: &str, value: &str) -> Result<()> {
+                sqlx::query(Self::STORE_VALUE).bind(value).bind(id).execute(connection).await.map(drop)
+            }
+
+            async fn fetch_value(connection: &mut Self::Connection, id: &str) -> Result<String> {
+                sqlx::query_scalar(Self::FETCH_VALUE).bind(id).fetch_one(connection).await
+            }
+
+            async fn advance(connection: &mut Self::Connection, entity: u64, number: i64) -> Result<bool> {
+                let upsert = sqlx::query(<Self as Dialect>::ADVANCE).bind(entity.to_string()).bind(number);
+                Ok(Self::has_advanced(&upsert.execute(connection).await?))
             }
         }
     };
@@ -104,16 +101,16 @@ impl_backend!(Sqlite);
 /// Creates or empties the tables, so that every round starts from the same state.
 pub(crate) async fn reset_tables<DB: Backend>(pool: &Pool<DB>, accounts: i32) -> Result<()> {
     idempotent_runtime::migrate(pool).await?;
+    let create_tables = DB::CREATE_TABLES;
     let truncate = DB::TRUNCATE;
     let accounts = (0..accounts).map(|id| format!("({id}, 0, 0)")).collect::<Vec<_>>().join(", ");
     let sql = format!(
         "CREATE TABLE IF NOT EXISTS accounts (id integer PRIMARY KEY, cents integer NOT NULL, bookings integer);
-         CREATE TABLE IF NOT EXISTS inbox (
-             consumer varchar(128), sender varchar(128), id varchar(255), PRIMARY KEY (consumer, sender, id)
-         );
+         {create_tables};
          {truncate} processed_messages;
          {truncate} processed_messages_positions;
          {truncate} inbox;
+         {truncate} positions;
          {truncate} accounts;
          INSERT INTO accounts VALUES {accounts}"
     );

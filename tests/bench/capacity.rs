@@ -72,7 +72,7 @@ async fn p99_until<DB: Backend>(pool: &Pool<DB>, is_done: impl Fn() -> bool) -> 
     let mut latencies = Vec::new();
     while latencies.is_empty() || !is_done() {
         let start = Instant::now();
-        credit(pool, &Credit { id: random_id(), account: fastrand::i32(0..ACCOUNTS), action: Action::Deposit }).await?;
+        credit(pool, &Credit::new(fastrand::i32(0..ACCOUNTS), Action::Deposit)).await?;
         latencies.push(start.elapsed());
     }
     latencies.sort();

@@ -2,102 +2,63 @@
 
 use std::time::Duration;
 
-use crate::trial::Method::{BaselineBatch, BaselineSingle, Batch, Each, HandWritten, HandWrittenBatch, Redis, Single};
+use crate::group::{Average, Case, Group, Ratio, Timing};
+use crate::trial::Method::{
+    BaselineBatch, BaselineSingle, Batch, BatchWithJoin, Durare, Each, HandWritten, HandWrittenBatch, Redis, Single,
+    SingleWithJoin,
+};
 use crate::trial::Setup::{BinaryLog, Local, Remote};
+use crate::trial::Variant::{Join, Key, KeyAndSequence, OccurredAt, Replay, Sequence};
 use crate::trial::Workload::{Duplicates, Failing, New, SharedSorted, Transfers};
-use crate::trial::{Bulk, Load, Method, Metric, Setup, Trial, Workload};
+use crate::trial::{Bulk, Constraints, Initially, Load, Method, Metric, Setup, Trial, Variant, Workload};
 
-pub(crate) struct Group {
-    /// Selects the group on the command line.
-    pub(crate) name: &'static str,
-    pub(crate) timing: Timing,
-    pub(crate) cases: Vec<Case>,
-}
+const WORKER_COUNTS: [u16; 2] = [1, 8];
 
-#[derive(Clone, Copy)]
-pub(crate) struct Timing {
-    /// How long the rounds of one [comparison](Group::comparisons) may take.
-    pub(crate) budget: Duration,
-    /// How many turns each method gets in a round.
-    pub(crate) turns: u32,
-    pub(crate) turn: Duration,
-}
-
-pub(crate) struct Case {
-    pub(crate) label: &'static str,
-    pub(crate) ratios: Vec<Ratio>,
-}
-
-/// The subject's result divided by the reference's.
-pub(crate) struct Ratio {
-    pub(crate) subject: Trial,
-    pub(crate) reference: Trial,
-    pub(crate) metric: Metric,
-}
-
-const QUICK: Timing = Timing { budget: Duration::from_secs(3), turns: 2, turn: Duration::from_millis(100) };
-const PRECISE: Timing = Timing { budget: Duration::from_secs(30), turns: 6, turn: Duration::from_millis(40) };
-const BATCHES: Timing = Timing { budget: Duration::from_secs(14), ..QUICK };
+const QUICK: Timing =
+    Timing { budget: Duration::from_secs(3), turns: 2, turn: Duration::from_millis(100), average: Average::OverTime };
+/// For single deliveries, of which even a short turn holds many.
+const SINGLES: Timing =
+    Timing { budget: Duration::from_secs(8), turns: 6, turn: Duration::from_millis(20), average: Average::OverTurns };
 /// Turns are long enough for several batches of each worker to meet.
-const CONTENDED: Timing = Timing { budget: Duration::from_secs(6), turns: 1, turn: Duration::from_secs(1) };
+const CONTENDED: Timing = Timing { budget: Duration::from_secs(6), turns: 1, turn: Duration::from_secs(1), ..QUICK };
+const REMOTE: Timing = Timing { budget: Duration::from_secs(12), turns: 2, turn: Duration::from_millis(50), ..SINGLES };
+
+/// A row that has hand-written SQL of its own.
+struct OptionRow {
+    name: &'static str,
+    label: &'static str,
+    variant: Variant,
+    workload: Workload,
+}
+
+const OPTION_ROWS: [OptionRow; 7] = [
+    OptionRow { name: "key", label: "`key`", variant: Key, workload: New },
+    OptionRow { name: "replay", label: "`replay`", variant: Replay, workload: New },
+    OptionRow { name: "occurred_at", label: "`occurred_at`", variant: OccurredAt, workload: New },
+    OptionRow { name: "sequence", label: "`sequence` alone", variant: Sequence, workload: New },
+    OptionRow { name: "key+sequence", label: "`key` and `sequence`", variant: KeyAndSequence, workload: New },
+    OptionRow { name: "join", label: "`join`", variant: Join, workload: New },
+    OptionRow { name: "replayed", label: "a replayed duplicate", variant: Replay, workload: Duplicates },
+];
 
 pub(crate) fn all() -> Vec<Group> {
-    let case = |label, ratios| Case { label, ratios };
-    let fails = |percent| compare(Batch, Single, Failing { percent }, Local);
-
-    let single = vec![
-        case("single deliveries ÷ hand-written", compare(Single, HandWritten, New, Local)),
-        case("single deliveries ÷ previous release", compare(Single, BaselineSingle, New, Local)),
-    ];
-    let latency = vec![case(
-        "single deliveries ÷ hand-written, 1 ms added to each round trip",
-        compare(Single, HandWritten, New, Remote),
-    )];
-    let redis = vec![case("single deliveries ÷ `idempotency-kit` with Redis", compare(Single, Redis, New, Local))];
-    let duplicates = vec![
-        case("duplicates ÷ hand-written", compare(Single, HandWritten, Duplicates, Local)),
-        case("the same with a synced binary log", compare(Single, HandWritten, Duplicates, BinaryLog)),
-    ];
-    let batch = vec![
-        case("`batch` ÷ hand-written single transactions", compare(Batch, HandWritten, New, Local)),
-        case("`batch` ÷ hand-written batch", compare(Batch, HandWrittenBatch, New, Local)),
-        case("`batch` ÷ previous release", compare(Batch, BaselineBatch, New, Local)),
-        case("`each` with one statement ÷ hand-written single transactions", compare(Each, HandWritten, New, Local)),
-    ];
-    let failing = vec![
-        case("`batch` ÷ single deliveries, 1% failing", fails(1)),
-        case("the same, 10% failing", fails(10)),
-        case("the same, 50% failing", fails(50)),
-        case("the same, 100% failing", fails(100)),
-    ];
-    let transfers = vec![case(
-        "`batch` ÷ single deliveries, unsorted transfers (100 / 10,000 accounts)",
-        transfers_with(Duration::ZERO),
-    )];
-    let slow = vec![case(
-        "`batch` ÷ single deliveries, transfers that take 5 ms (100 / 10,000 accounts)",
-        transfers_with(Duration::from_millis(5)),
-    )];
-    let sorted = vec![case(
-        "`batch` ÷ single deliveries, sorted credits to 100 accounts (8 workers)",
-        vec![contend(SharedSorted)],
-    )];
-    let bulk = vec![
-        case("100,000 offsets in one call, redelivered ÷ new", redelivered_offsets()),
-        case("time, 100,000 ÷ 10,000 messages (keys / entities / `replay`)", growth(Metric::Milliseconds)),
-        case("peak memory, 100,000 ÷ 10,000 messages (keys / entities / `replay`)", growth(Metric::Kibibytes)),
-    ];
     vec![
-        Group { name: "single", timing: PRECISE, cases: single },
-        Group { name: "latency", timing: QUICK, cases: latency },
-        Group { name: "redis", timing: QUICK, cases: redis },
-        Group { name: "duplicates", timing: QUICK, cases: duplicates },
-        Group { name: "batch", timing: BATCHES, cases: batch },
-        Group { name: "failing", timing: QUICK, cases: failing },
-        Group { name: "transfers", timing: CONTENDED, cases: transfers },
-        Group { name: "slow", timing: CONTENDED, cases: slow },
-        Group { name: "sorted", timing: QUICK, cases: sorted },
-        Group { name: "bulk", timing: QUICK, cases: bulk },
+        Group::new("options", SINGLES.with_budget(40), options(Local, "")),
+        Group::new("latency", REMOTE, options(Remote, "1 ms of latency: ")),
+        Group::new("duplicates", QUICK, duplicates()),
+        Group::new("batch", QUICK.with_budget(10), batch()),
+        Group::new("joins", QUICK.with_budget(4), joins()),
+        Group::new("constraints", QUICK.with_budget(6), constraints()),
+        Group::new("failing", QUICK, failing()),
+        Group::new("transfers", CONTENDED, transfers("unsorted transfers", Duration::ZERO)),
+        Group::new("slow", CONTENDED, transfers("transfers that take 5 ms", Duration::from_millis(5))),
+        Group::new("sorted", QUICK, sorted()),
+        Group::new("bulk", QUICK, bulk()),
+        Group::new("redis", QUICK, redis()),
+        Group::new("durare", SINGLES, durare()).on_request(),
+        Group::new("previous-key", SINGLES, previous(&OPTION_ROWS[..1])),
+        Group::new("previous-batch", Timing { turns: 4, ..QUICK.with_budget(8) }, previous_batch()),
+        Group::new("previous-options", SINGLES.with_budget(4), previous(&OPTION_ROWS[1..])).on_request(),
     ]
 }
 
@@ -106,54 +67,134 @@ pub(crate) fn all_trials() -> Vec<Trial> {
     all().iter().flat_map(Group::comparisons).flatten().collect()
 }
 
-impl Group {
-    /// Returns the sets of trials that ratios connect. The trials of a set are measured together.
-    pub(crate) fn comparisons(&self) -> Vec<Vec<Trial>> {
-        let mut comparisons: Vec<Vec<Trial>> = Vec::new();
-        for ratio in self.cases.iter().flat_map(|case| &case.ratios) {
-            let pair = [ratio.subject, ratio.reference];
-            match comparisons.iter_mut().find(|trials| pair.iter().any(|trial| trials.contains(trial))) {
-                Some(trials) => {
-                    trials.retain(|trial| !pair.contains(trial));
-                    trials.extend(pair);
-                }
-                None => comparisons.push(pair.into()),
-            }
+/// Compares each option with its hand-written SQL, and then that ratio with the one of `key`.
+fn options(setup: Setup, prefix: &str) -> Vec<Case> {
+    let mut cases = Vec::new();
+    for row in &OPTION_ROWS {
+        let ratios = compare(Single(row.variant), HandWritten(row.variant), row.workload, setup);
+        cases.push(Case::new(row.name, format!("{prefix}{} ÷ hand-written", row.label), ratios));
+        if row.variant == Join {
+            let ratios = compare(Single(Join), HandWritten(Key), New, setup);
+            cases.push(Case::new(row.name, format!("{prefix}`join` ÷ hand-written without a savepoint"), ratios));
         }
-        comparisons
     }
+
+    let (key, others) = cases.split_first().expect("`key` is the first row");
+    let relative = |case: &Case| {
+        let ratios = case.ratios.iter().zip(&key.ratios).map(|(ratio, key)| ratio.relative_to(key)).collect();
+        Case::new(case.name, format!("{}, relative to `key`", case.label), ratios)
+    };
+    let relative_cases: Vec<_> = others.iter().map(relative).collect();
+    cases.extend(relative_cases);
+    cases
 }
 
-impl Case {
-    pub(crate) fn needs_baseline(&self) -> bool {
-        self.ratios.iter().any(|ratio| ratio.reference.is_baseline())
-    }
+fn duplicates() -> Vec<Case> {
+    let ratios = |variant, setup| compare(Single(variant), HandWritten(variant), Duplicates, setup);
+    vec![
+        Case::new("key", "a duplicate ÷ hand-written", ratios(Key, Local)),
+        Case::new("key", "a duplicate ÷ hand-written, with a synced binary log", ratios(Key, BinaryLog)),
+        Case::new(
+            "replayed",
+            "a replayed duplicate ÷ hand-written, with a synced binary log",
+            ratios(Replay, BinaryLog),
+        ),
+    ]
 }
 
-/// Compares two methods with one worker and with eight.
+fn batch() -> Vec<Case> {
+    let ratios = |subject, reference| compare(subject, reference, New, Local);
+    vec![
+        Case::new("batch", "`batch` ÷ single deliveries", ratios(Batch, Single(Key))),
+        Case::new("batch", "`batch` ÷ hand-written single transactions", ratios(Batch, HandWritten(Key))),
+        Case::new("batch", "`batch` ÷ hand-written batch", ratios(Batch, HandWrittenBatch)),
+        Case::new(
+            "each",
+            "`each` with one statement ÷ hand-written single transactions",
+            ratios(Each, HandWritten(Key)),
+        ),
+    ]
+}
+
+fn joins() -> Vec<Case> {
+    let ratios = compare(BatchWithJoin, SingleWithJoin, New, Local);
+    vec![Case::new("batch", "`batch` ÷ single deliveries, one `join` for each message", ratios)]
+}
+
+fn constraints() -> Vec<Case> {
+    let mut cases = Vec::new();
+    for (name, initially) in [("immediate", Initially::Immediate), ("deferred", Initially::Deferred)] {
+        let ratios =
+            |ordinary| compare(Batch, Single(Key), New, Setup::Constraints(Constraints { initially, ordinary }));
+        let label = format!("`batch` ÷ single deliveries, 1,500 deferrable foreign keys, initially {name}");
+        cases.push(Case::new(name, &label, ratios(0)));
+        cases.push(Case::new(name, format!("{label}, and 50,000 ordinary constraints"), ratios(50_000)));
+    }
+    cases
+}
+
+fn failing() -> Vec<Case> {
+    let case = |(name, percent)| {
+        let ratios = compare(Batch, Single(Key), Failing { percent }, Local);
+        Case::new(name, format!("`batch` ÷ single deliveries, {name} failing"), ratios)
+    };
+    [("1%", 1), ("10%", 10), ("50%", 50), ("100%", 100)].map(case).into()
+}
+
+fn transfers(label: &str, pause: Duration) -> Vec<Case> {
+    let ratios = [100, 10_000].map(|accounts| contend(Transfers { accounts, pause })).into();
+    vec![Case::new("batch", format!("`batch` ÷ single deliveries, {label} (100 / 10,000 accounts)"), ratios)]
+}
+
+fn sorted() -> Vec<Case> {
+    let label = "`batch` ÷ single deliveries, sorted credits to 100 accounts (8 workers)";
+    vec![Case::new("batch", label, vec![contend(SharedSorted)])]
+}
+
+fn bulk() -> Vec<Case> {
+    let redelivered = Ratio::of(Trial::Bulk(Bulk::RedeliveredOffsets, 100_000), Trial::Bulk(Bulk::Offsets, 100_000));
+    let growth = |metric| {
+        let ratio = |kind| Ratio { metric, ..Ratio::of(Trial::Bulk(kind, 100_000), Trial::Bulk(kind, 10_000)) };
+        [Bulk::Keys, Bulk::Entities, Bulk::Replay].map(ratio).into()
+    };
+    let label = |quantity| format!("{quantity}, 100,000 ÷ 10,000 messages (keys / entities / `replay`)");
+    vec![
+        Case::new("offsets", "100,000 offsets in one call, redelivered ÷ new", vec![redelivered]),
+        Case::new("growth", label("time"), growth(Metric::Milliseconds)),
+        Case::new("growth", label("peak memory"), growth(Metric::Kibibytes)),
+    ]
+}
+
+fn redis() -> Vec<Case> {
+    vec![Case::new("key", "`key` ÷ `idempotency-kit` with Redis", compare(Single(Key), Redis, New, Local))]
+}
+
+fn durare() -> Vec<Case> {
+    vec![
+        Case::new("key", "`key` ÷ `durare`", compare(Single(Key), Durare, New, Local)),
+        Case::new("replay", "`replay` ÷ `durare`", compare(Single(Replay), Durare, New, Local)),
+    ]
+}
+
+fn previous(rows: &[OptionRow]) -> Vec<Case> {
+    let case = |row: &OptionRow| {
+        let ratios = compare(Single(row.variant), BaselineSingle(row.variant), row.workload, Local);
+        Case::new(row.name, format!("{} ÷ previous release", row.label), ratios)
+    };
+    rows.iter().map(case).collect()
+}
+
+fn previous_batch() -> Vec<Case> {
+    vec![Case::new("batch", "`batch` ÷ previous release", compare(Batch, BaselineBatch, New, Local))]
+}
+
+/// Compares two methods with each number of workers.
 fn compare(subject: Method, reference: Method, workload: Workload, setup: Setup) -> Vec<Ratio> {
     let trial = |method, workers| Trial::Throughput(method, Load { workload, setup, workers });
-    [1, 8].map(|workers| speedup(trial(subject, workers), trial(reference, workers))).into()
+    WORKER_COUNTS.map(|workers| Ratio::of(trial(subject, workers), trial(reference, workers))).into()
 }
 
 fn contend(workload: Workload) -> Ratio {
     let load = Load { workload, setup: Local, workers: 8 };
-    speedup(Trial::Throughput(Batch, load), Trial::Throughput(Single, load))
-}
-
-fn transfers_with(pause: Duration) -> Vec<Ratio> {
-    [100, 10_000].map(|accounts| contend(Transfers { accounts, pause })).into()
-}
-
-fn redelivered_offsets() -> Vec<Ratio> {
-    vec![speedup(Trial::Bulk(Bulk::RedeliveredOffsets, 100_000), Trial::Bulk(Bulk::Offsets, 100_000))]
-}
-
-fn growth(metric: Metric) -> Vec<Ratio> {
-    let ratio = |kind| Ratio { subject: Trial::Bulk(kind, 100_000), reference: Trial::Bulk(kind, 10_000), metric };
-    [Bulk::Keys, Bulk::Entities, Bulk::Replay].map(ratio).into()
-}
-
-fn speedup(subject: Trial, reference: Trial) -> Ratio {
-    Ratio { subject, reference, metric: Metric::MessagesPerSecond }
+    Ratio::of(Trial::Throughput(Batch, load), Trial::Throughput(Single(Key), load))
 }

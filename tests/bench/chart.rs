@@ -4,16 +4,16 @@ use std::fmt::Write as _;
 
 use crate::Result;
 use crate::report::Samples;
-use crate::trial::{Load, Method, Metric, Setup, Trial, Workload};
+use crate::trial::{Load, Method, Metric, Setup, Trial, Variant, Workload};
 
 const TITLE: &str = "Messages per second, 8 workers, fsync on";
-/// The label, the method, and the group that measures it.
-const BARS: [(&str, Method, &str); 5] = [
-    ("hand-written, single", Method::HandWritten, "single"),
-    ("#[idempotent], single", Method::Single, "single"),
-    ("hand-written, batch of 64", Method::HandWrittenBatch, "batch"),
-    ("#[idempotent], batch of 64", Method::Batch, "batch"),
-    ("#[idempotent], each of 64", Method::Each, "batch"),
+const GROUP: &str = "batch";
+const BARS: [(&str, Method); 5] = [
+    ("hand-written, single", Method::HandWritten(Variant::Key)),
+    ("#[idempotent], single", Method::Single(Variant::Key)),
+    ("hand-written, batch of 64", Method::HandWrittenBatch),
+    ("#[idempotent], batch of 64", Method::Batch),
+    ("#[idempotent], each of 64", Method::Each),
 ];
 const ROW_HEIGHT: usize = 22;
 const BAR_START: f64 = 215.0;
@@ -24,7 +24,7 @@ pub(crate) fn render(results: &[Samples]) -> Result<String> {
         .iter()
         .map(rates)
         .collect::<Option<Vec<_>>>()
-        .ok_or("the chart needs the groups `single` and `batch`")?;
+        .ok_or("the chart needs all rows of the group `batch`, with 8 workers")?;
     let highest = rates.iter().flatten().copied().fold(0.0, f64::max);
 
     let mut body = String::new();
@@ -32,11 +32,11 @@ pub(crate) fn render(results: &[Samples]) -> Result<String> {
     for (samples, rates) in results.iter().zip(rates) {
         y += ROW_HEIGHT + 10;
         writeln!(body, r#"<text x="16" y="{y}" font-weight="bold">{}</text>"#, samples.engine.name())?;
-        for ((label, method, _), rate) in BARS.into_iter().zip(rates) {
+        for ((label, method), rate) in BARS.into_iter().zip(rates) {
             y += ROW_HEIGHT;
             let width = rate / highest * LONGEST_BAR;
             let color =
-                if matches!(method, Method::Single | Method::Batch | Method::Each) { "#2f6fbd" } else { "#a8b0b9" };
+                if matches!(method, Method::Single(_) | Method::Batch | Method::Each) { "#2f6fbd" } else { "#a8b0b9" };
             writeln!(body, r#"<text x="{}" y="{y}" text-anchor="end">{label}</text>"#, BAR_START - 8.0)?;
             writeln!(body, r#"<rect x="{BAR_START}" y="{}" width="{width:.1}" height="16" fill="{color}"/>"#, y - 13)?;
             writeln!(body, r#"<text x="{:.1}" y="{y}">{rate:.0}</text>"#, BAR_START + width + 6.0)?;
@@ -55,6 +55,6 @@ pub(crate) fn render(results: &[Samples]) -> Result<String> {
 
 fn rates(samples: &Samples) -> Option<Vec<f64>> {
     let load = Load { workload: Workload::New, setup: Setup::Local, workers: 8 };
-    let rate = |(_, method, group)| samples.mean(group, Trial::Throughput(method, load), Metric::MessagesPerSecond);
+    let rate = |(_, method)| samples.mean(GROUP, Trial::Throughput(method, load), Metric::MessagesPerSecond);
     BARS.into_iter().map(rate).collect()
 }

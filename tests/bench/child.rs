@@ -1,7 +1,7 @@
 //! Runs a trial in a process of its own.
 //!
-//! That treats the previous release, which is a separate executable, like every other method, and makes peak memory
-//! measurable. The child answers with lines of numbers.
+//! That treats the previous release and `durare`, which are separate executables, like every other method, and makes
+//! peak memory measurable. The child answers with lines of numbers.
 
 use std::env;
 use std::path::PathBuf;
@@ -13,8 +13,9 @@ use tokio::process::{ChildStdin, ChildStdout, Command};
 use tokio::time::timeout;
 
 use crate::backend::Backend;
-use crate::trial::Trial;
-use crate::{Result, baseline, bulk, cases, throughput, worker};
+use crate::trial::{Method, Trial};
+use crate::turns::{Deliver as _, REDELIVER};
+use crate::{Result, bulk, cases, programs, worker};
 
 /// Ends a trial that has stalled, for example in deadlocks.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -37,7 +38,11 @@ pub(crate) struct Urls<'a> {
 impl Child {
     pub(crate) fn spawn(trial: Trial, urls: Urls<'_>) -> Result<Self> {
         let mut command = Command::new(executable(trial)?);
-        command.args(["--trial", &trial_argument(trial)?, urls.database]);
+        if trial.uses(Method::Durare) {
+            command.args([urls.database, &trial.workers().to_string()]);
+        } else {
+            command.args(["--trial", &trial_argument(trial)?, urls.database]);
+        }
         command.envs(urls.redis.map(|url| (worker::REDIS_URL, url)));
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
         let input = process.stdin.take().expect("piped above");
@@ -47,6 +52,11 @@ impl Child {
 
     pub(crate) async fn start_turn(&mut self, duration: Duration) -> Result<()> {
         Ok(self.input.write_all(format!("{}\n", duration.as_millis()).as_bytes()).await?)
+    }
+
+    pub(crate) async fn redeliver(&mut self) -> Result<()> {
+        self.input.write_all(format!("{REDELIVER}\n").as_bytes()).await?;
+        self.read().await.map(|[]| ())
     }
 
     pub(crate) async fn read<const N: usize>(&mut self) -> Result<[f64; N]> {
@@ -59,7 +69,13 @@ impl Child {
 }
 
 pub(crate) fn executable(trial: Trial) -> Result<PathBuf> {
-    if trial.is_baseline() { baseline::executable() } else { Ok(env::current_exe()?) }
+    if trial.is_baseline() {
+        programs::baseline()
+    } else if trial.uses(Method::Durare) {
+        programs::durare()
+    } else {
+        Ok(env::current_exe()?)
+    }
 }
 
 pub(crate) fn trial_argument(trial: Trial) -> Result<String> {
@@ -80,11 +96,11 @@ async fn run_on<DB: Backend>(trial: Trial, url: &str, deliveries: Option<u32>) -
     // Every method uses sqlx's default pool settings.
     let pool = sqlx::Pool::<DB>::connect(url).await?;
     match (trial, deliveries) {
-        (Trial::Throughput(method, load), None) => throughput::serve(&pool, method, load).await,
+        (Trial::Throughput(method, load), None) => worker::serve(&pool, method, load).await,
         (Trial::Throughput(method, load), Some(deliveries)) => {
             let mut workers = worker::create(&pool, method, load).await?;
             for _ in 0..deliveries {
-                workers[0].deliver_next(load.workload).await?;
+                workers[0].deliver_next().await?;
             }
             Ok(())
         }

@@ -36,6 +36,16 @@ impl Estimate {
         });
         Some(Self { mean: mean.exp(), factor, rounds })
     }
+
+    /// Formats the estimate for a table, with the wider side of its interval in percent.
+    pub(crate) fn cell(&self) -> String {
+        let mean = self.mean;
+        let decimals = if mean < 2.0 { 2 } else { 1 };
+        match self.factor {
+            Some(factor) => format!("{mean:.decimals$} ±{:.0}%", ((factor - 1.0) * 100.0).ceil()),
+            None => format!("{mean:.decimals$}"),
+        }
+    }
 }
 
 impl fmt::Display for Estimate {

@@ -8,19 +8,21 @@ use tokio::process::Command;
 
 use crate::backend::{self, ACCOUNTS, Backend};
 use crate::engine::{Engine, Instance};
-use crate::trial::{Load, Method, Setup, Trial, Workload};
-use crate::{Result, baseline, child};
+use crate::trial::{Load, Method, Setup, Trial, Variant, Workload};
+use crate::{Result, child, programs};
 
 /// The difference between a short and a long run leaves out startup and the first deliveries.
 const SHORT_RUN: u32 = 50;
 const LONG_RUN: u32 = 550;
 
 pub(crate) async fn run(engines: &[Engine], with_baseline: bool) -> Result<()> {
-    let mut methods = vec![("hand-written", Method::HandWritten), ("`#[idempotent]`", Method::Single)];
+    let mut methods =
+        vec![("hand-written", Method::HandWritten(Variant::Key)), ("`#[idempotent]`", Method::Single(Variant::Key))];
     if with_baseline {
-        methods.push(("previous release", Method::BaselineSingle));
+        programs::build_baseline()?;
+        methods.push(("previous release", Method::BaselineSingle(Variant::Key)));
     }
-    let profiles = baseline::target_directory()?.join("callgrind");
+    let profiles = programs::target_directory()?.join("callgrind");
     fs::create_dir_all(&profiles)?;
     eprintln!("Profiles of {LONG_RUN} deliveries, for callgrind_annotate, go to {}", profiles.display());
 
@@ -30,7 +32,7 @@ pub(crate) async fn run(engines: &[Engine], with_baseline: bool) -> Result<()> {
         let instance = Instance::start(engine).await;
         let mut cells = Vec::new();
         for &(_, method) in &methods {
-            let profile = profiles.join(format!("{}-{method:?}", engine.name()));
+            let profile = profiles.join(format!("{}-{method:?}", engine.name()).replace("(Key)", ""));
             let instructions = match engine {
                 Engine::Postgres => per_delivery::<sqlx::Postgres>(method, instance.url(), &profile).await?,
                 Engine::MariaDb => per_delivery::<sqlx::MySql>(method, instance.url(), &profile).await?,

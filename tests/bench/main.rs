@@ -1,26 +1,31 @@
-//! Compares the library with hand-written SQL and with its previous release. See `docs/benchmarks.md`.
+//! Compares the library with hand-written SQL, other libraries and its previous release. See `docs/benchmarks.md`.
 //!
 //! [`cases`] defines each row of the table as a ratio of two trials. [`rounds`] repeats them, and [`throughput`] or
 //! [`bulk`] measures each in a [`child`] process. [`report`] and [`chart`] present the results.
 #![allow(clippy::cast_precision_loss, reason = "counts become rates and ratios")]
 
 mod backend;
-mod baseline;
 mod bulk;
 mod capacity;
 mod cases;
 mod chart;
 mod child;
+mod constraints;
+mod dialect;
 mod engine;
 mod estimate;
+mod group;
+mod hand_written;
 mod handlers;
 mod instructions;
 mod latency;
 mod options;
+mod programs;
 mod report;
 mod rounds;
 mod throughput;
 mod trial;
+mod turns;
 mod worker;
 
 use std::path::Path;
@@ -30,6 +35,7 @@ use std::{env, fs};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::options::{Options, Task, USAGE};
+use crate::trial::Method;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -60,22 +66,36 @@ fn dispatch(arguments: &[String]) -> Result<()> {
 }
 
 async fn run(options: Options) -> Result<()> {
-    if options.with_baseline {
-        baseline::build()?;
-    }
     match options.task {
         Task::Ratios => Box::pin(measure_ratios(&options)).await,
+        Task::List => {
+            report::print_rows(&options.groups);
+            Ok(())
+        }
+        Task::Build => build_programs(&options),
         Task::Instructions => Box::pin(instructions::run(&options.engines, options.with_baseline)).await,
         Task::Capacity { claims } => capacity::run(&options.engines, claims).await,
     }
 }
 
+fn build_programs(options: &Options) -> Result<()> {
+    let trials = options.trials();
+    if trials.iter().any(|trial| trial.is_baseline()) {
+        programs::build_baseline()?;
+    }
+    if trials.iter().any(|trial| trial.uses(Method::Durare)) {
+        programs::build_durare()?;
+    }
+    Ok(())
+}
+
 async fn measure_ratios(options: &Options) -> Result<()> {
+    build_programs(options)?;
     let mut results = Vec::new();
     for &engine in &options.engines {
         results.push(rounds::measure(engine, &options.groups, options.rounds).await?);
     }
-    report::print_table(&options.groups, &results);
+    report::print_table(&options.groups, options.workers, &results);
     let failures: Vec<_> = results.iter().flat_map(|samples| samples.failures.clone()).collect();
     for failure in &failures {
         eprintln!("{failure}");

@@ -1,9 +1,9 @@
 //! Summarizes samples as text.
 
 use crate::Result;
-use crate::cases::{Case, Group, Ratio};
 use crate::engine::Engine;
 use crate::estimate::Estimate;
+use crate::group::{Case, Group, Pair, Ratio};
 use crate::trial::{Metric, Sample, Trial};
 
 /// All samples of one database, in the order they were taken.
@@ -42,13 +42,13 @@ impl Samples {
         for case in &group.cases {
             eprintln!("  {}", case.label);
             for ratio in &case.ratios {
-                if let Some(estimate) = self.ratio(group, ratio)
-                    && let Some(subject) = self.mean(group.name, ratio.subject, ratio.metric)
-                    && let Some(reference) = self.mean(group.name, ratio.reference, ratio.metric)
-                {
-                    eprintln!("    {estimate}, {subject:.0} against {reference:.0} {:?}", ratio.metric);
-                } else {
-                    eprintln!("    n/a");
+                let mean = |trial| self.mean(group.name, trial, ratio.metric);
+                match (self.ratio(group, ratio), mean(ratio.pair.subject).zip(mean(ratio.pair.reference))) {
+                    (Some(estimate), Some((subject, reference))) if ratio.divisor.is_none() => {
+                        eprintln!("    {estimate}, {subject:.0} against {reference:.0} {:?}", ratio.metric);
+                    }
+                    (Some(estimate), _) => eprintln!("    {estimate}"),
+                    (None, _) => eprintln!("    n/a"),
                 }
             }
         }
@@ -57,7 +57,11 @@ impl Samples {
     /// Divides within each round, which cancels drift in the machine's speed.
     fn ratio(&self, group: &Group, ratio: &Ratio) -> Option<Estimate> {
         let values = |trial| self.values(group.name, trial, ratio.metric);
-        Estimate::of(values(ratio.subject).zip(values(ratio.reference)).map(|(subject, reference)| subject / reference))
+        let ratios = |pair: Pair| values(pair.subject).zip(values(pair.reference)).map(|(a, b)| a / b);
+        match ratio.divisor {
+            Some(divisor) => Estimate::of(ratios(ratio.pair).zip(ratios(divisor)).map(|(a, b)| a / b)),
+            None => Estimate::of(ratios(ratio.pair)),
+        }
     }
 
     fn values(&self, group: &str, trial: Trial, metric: Metric) -> impl Iterator<Item = f64> {
@@ -66,23 +70,35 @@ impl Samples {
     }
 
     fn cell(&self, group: &Group, case: &Case) -> String {
-        let means = case.ratios.iter().map(|ratio| {
-            let mean = self.ratio(group, ratio)?.mean;
-            Some(if mean < 2.0 { format!("{mean:.2}") } else { format!("{mean:.1}") })
-        });
-        means.collect::<Option<Vec<_>>>().map_or_else(|| "n/a".to_owned(), |means| means.join(" / "))
+        let cells = case.ratios.iter().map(|ratio| Some(self.ratio(group, ratio)?.cell()));
+        cells.collect::<Option<Vec<_>>>().map_or_else(|| "n/a".to_owned(), |cells| cells.join(" / "))
     }
 }
 
-/// Prints the Markdown table for `docs/benchmarks.md`. Comparisons with the previous release come last.
-pub(crate) fn print_table(groups: &[Group], results: &[Samples]) {
+/// Prints the Markdown rows for `docs/benchmarks.md`.
+pub(crate) fn print_table(groups: &[Group], workers: Option<u16>, results: &[Samples]) {
+    let workers = match workers {
+        None => "1 worker / 8 workers, unless noted".to_owned(),
+        Some(1) => "1 worker".to_owned(),
+        Some(count) => format!("{count} workers"),
+    };
     let names = results.iter().map(|samples| samples.engine.name()).collect::<Vec<_>>();
-    println!("| ratio (1 worker / 8 workers, unless noted) | {} |", names.join(" | "));
+    println!("| ratio ({workers}) | {} |", names.join(" | "));
     println!("|---|{}", "---|".repeat(results.len()));
-    let mut rows: Vec<_> = groups.iter().flat_map(|group| group.cases.iter().map(move |case| (group, case))).collect();
-    rows.sort_by_key(|(_, case)| case.needs_baseline());
-    for (group, case) in rows {
-        let cells = results.iter().map(|samples| samples.cell(group, case)).collect::<Vec<_>>();
-        println!("| {} | {} |", case.label, cells.join(" | "));
+    for group in groups {
+        for case in &group.cases {
+            let cells = results.iter().map(|samples| samples.cell(group, case)).collect::<Vec<_>>();
+            println!("| {} | {} |", case.label, cells.join(" | "));
+        }
+    }
+}
+
+/// Prints the names that select each row.
+pub(crate) fn print_rows(groups: &[Group]) {
+    for group in groups {
+        println!("{} ({:?} for each comparison)", group.name, group.timing.budget);
+        for case in &group.cases {
+            println!("  {:<14}{}", case.name, case.label);
+        }
     }
 }

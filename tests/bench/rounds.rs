@@ -8,37 +8,32 @@ use servers::Server;
 use sqlx::Pool;
 
 use crate::backend::Backend;
-use crate::cases::{Group, Timing};
 use crate::child::Urls;
-use crate::engine::{Engine, Instance};
+use crate::engine::{Engine, Setups};
+use crate::group::{Group, Timing};
 use crate::report::Samples;
-use crate::trial::{Method, Sample, Setup, Trial};
-use crate::{Result, bulk, latency, throughput};
+use crate::trial::{Method, Sample, Trial};
+use crate::{Result, bulk, throughput};
 
 const MIN_ROUNDS: u32 = 3;
 
 /// Runs the given number of rounds of each comparison, or as many as fit in its budget.
 pub(crate) async fn measure(engine: Engine, groups: &[Group], rounds: Option<u32>) -> Result<Samples> {
-    let trials: Vec<_> = groups.iter().flat_map(Group::comparisons).flatten().collect();
-    let needs_redis = trials.iter().any(|trial| trial.uses(Method::Redis));
-    let needs_binary_log = engine == Engine::MariaDb && trials.iter().any(|trial| trial.setup() == Setup::BinaryLog);
-
-    let local = Instance::start(engine).await;
-    let remote = (engine != Engine::Sqlite).then(|| latency::start_proxy(local.url())).transpose()?;
+    let comparisons = |group: &Group| {
+        let mut comparisons = group.comparisons();
+        comparisons.retain(|trials| trials.iter().all(|trial| trial.runs_on(engine)));
+        comparisons
+    };
+    let needs_redis = groups.iter().flat_map(comparisons).flatten().any(|trial| trial.uses(Method::Redis));
     let redis = if needs_redis { Some(Server::redis().await) } else { None };
-    let binary_log = if needs_binary_log { Some(Instance::mariadb_with_binary_log().await) } else { None };
+    let mut setups = Setups::start(engine).await;
 
     let mut samples = Samples::new(engine);
-    for group in groups {
+    for group in groups.iter().filter(|group| !comparisons(group).is_empty()) {
         let start = Instant::now();
-        for trials in group.comparisons() {
-            let database = match trials[0].setup() {
-                Setup::Local => Some(local.url()),
-                Setup::Remote => remote.as_deref(),
-                Setup::BinaryLog => binary_log.as_ref().map(Instance::url),
-            };
-            let Some(database) = database else { continue };
-            let urls = Urls { database, redis: redis.as_ref().map(Server::url) };
+        for trials in comparisons(group) {
+            let database = setups.url(trials[0].setup()).await?;
+            let urls = Urls { database: &database, redis: redis.as_ref().map(Server::url) };
             let result = match engine {
                 Engine::Postgres => repeat::<sqlx::Postgres>(trials, urls, group.timing, rounds).await,
                 Engine::MariaDb => repeat::<sqlx::MySql>(trials, urls, group.timing, rounds).await,

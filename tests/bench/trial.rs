@@ -1,9 +1,9 @@
 //! Describes a single measurement.
 
-use std::ops::AddAssign;
 use std::time::Duration;
 
 use crate::backend::ACCOUNTS;
+use crate::engine::Engine;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Trial {
@@ -22,17 +22,33 @@ pub(crate) struct Load {
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Method {
-    Single,
+    Single(Variant),
     Batch,
+    /// A handler that calls a joined handler.
+    SingleWithJoin,
+    BatchWithJoin,
     /// `each`, with one statement for all messages.
     Each,
-    HandWritten,
+    HandWritten(Variant),
     HandWrittenBatch,
     /// [`Method::Single`], built against the previous release.
-    BaselineSingle,
+    BaselineSingle(Variant),
     BaselineBatch,
     /// `idempotency-kit`.
     Redis,
+    /// A workflow with one transactional step.
+    Durare,
+}
+
+/// The options of a single delivery. All but `Sequence` include `key`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Variant {
+    Key,
+    Replay,
+    OccurredAt,
+    Sequence,
+    KeyAndSequence,
+    Join,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -60,6 +76,22 @@ pub(crate) enum Setup {
     Remote,
     /// MariaDB with a synced binary log.
     BinaryLog,
+    /// PostgreSQL with many constraints on other tables.
+    Constraints(Constraints),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Constraints {
+    /// The mode of the deferrable foreign keys.
+    pub(crate) initially: Initially,
+    /// The number of constraints that are not deferrable.
+    pub(crate) ordinary: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Initially {
+    Immediate,
+    Deferred,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -74,7 +106,7 @@ pub(crate) enum Bulk {
     RedeliveredOffsets,
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 pub(crate) struct Sample {
     pub(crate) messages: f64,
     pub(crate) seconds: f64,
@@ -99,13 +131,6 @@ impl Sample {
     }
 }
 
-impl AddAssign for Sample {
-    fn add_assign(&mut self, other: Self) {
-        self.messages += other.messages;
-        self.seconds += other.seconds;
-    }
-}
-
 impl Trial {
     pub(crate) fn setup(self) -> Setup {
         match self {
@@ -114,12 +139,28 @@ impl Trial {
         }
     }
 
+    pub(crate) fn workers(self) -> u16 {
+        match self {
+            Self::Throughput(_, load) => load.workers,
+            Self::Bulk(..) => 1,
+        }
+    }
+
+    pub(crate) fn runs_on(self, engine: Engine) -> bool {
+        match self.setup() {
+            Setup::Local => engine == Engine::Postgres || !self.uses(Method::Durare),
+            Setup::Remote => engine != Engine::Sqlite,
+            Setup::BinaryLog => engine == Engine::MariaDb,
+            Setup::Constraints(_) => engine == Engine::Postgres,
+        }
+    }
+
     pub(crate) fn uses(self, method: Method) -> bool {
         matches!(self, Self::Throughput(own, _) if own == method)
     }
 
     pub(crate) fn is_baseline(self) -> bool {
-        self.uses(Method::BaselineSingle) || self.uses(Method::BaselineBatch)
+        matches!(self, Self::Throughput(Method::BaselineSingle(_) | Method::BaselineBatch, _))
     }
 }
 

@@ -1,4 +1,6 @@
-//! Builds this program against the previous release, taken from git history.
+//! Builds the other programs that trials run in: this one against the previous release, and the one for `durare`.
+//!
+//! Both share this program's target directory, so that dependencies are reused.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -6,7 +8,7 @@ use std::{env, fs};
 
 use crate::Result;
 
-const RELEASE: &str = "d58148a";
+const RELEASE: &str = "6cc0c0e";
 const SOURCES: &str = env!("CARGO_MANIFEST_DIR");
 
 pub(crate) fn target_directory() -> Result<PathBuf> {
@@ -15,12 +17,22 @@ pub(crate) fn target_directory() -> Result<PathBuf> {
     Ok(target.ok_or("this needs an optimized build: use `cargo bench`")?.to_owned())
 }
 
-pub(crate) fn executable() -> Result<PathBuf> {
+pub(crate) fn baseline() -> Result<PathBuf> {
     Ok(target_directory()?.join("release/bench-baseline"))
 }
 
-/// Builds [`executable`]. Shares the target directory, so that dependencies are reused.
-pub(crate) fn build() -> Result<()> {
+pub(crate) fn durare() -> Result<PathBuf> {
+    Ok(target_directory()?.join("release/bench-durare"))
+}
+
+pub(crate) fn build_durare() -> Result<()> {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["build", "--release", "--locked", "--target-dir"]).arg(target_directory()?);
+    run(cargo.current_dir(Path::new(SOURCES).join("durare")))
+}
+
+/// Takes the previous release from git history.
+pub(crate) fn build_baseline() -> Result<()> {
     let repository = Path::new(SOURCES).join("../..");
     let target = target_directory()?;
     let release = target.join("tmp").join(RELEASE);

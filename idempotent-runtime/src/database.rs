@@ -21,7 +21,7 @@ use crate::store::schema::Schema;
     note = "enable the `postgres`, `mysql` or `sqlite` feature of `idempotent-runtime`"
 )]
 #[expect(private_bounds, reason = "private items cannot clash with those of a user's other bounds")]
-pub trait Database: sqlx::Database + Dialect {}
+pub trait Database: sqlx::Database + BoxedSteps {}
 
 /// The type of a handler's transaction parameter: an sqlx [`Transaction`], or a connection with an open transaction.
 #[diagnostic::on_unimplemented(
@@ -56,7 +56,7 @@ fn boxed<'a, T>(span: Span, step: impl Future<Output = T> + Send + 'a) -> Boxed<
 ///
 /// Each method boxes the pipeline function of the same name. The implementations are not generic, so the steps are
 /// compiled once, in this crate, and not again in every crate that has handlers.
-pub(crate) trait Dialect: BatchStore + Schema {
+pub(crate) trait BoxedSteps: BatchStore + Schema {
     fn begin_and_claim<'a, 'c: 'a>(
         attempts: &'c mut Attempts<'_, Self>,
         delivery: &'a mut Delivery<'_>,
@@ -103,7 +103,7 @@ macro_rules! impl_database {
         }
 
         #[cfg(feature = $feature)]
-        impl Dialect for $database {
+        impl BoxedSteps for $database {
             fn begin_and_claim<'a, 'c: 'a>(
                 attempts: &'c mut Attempts<'_, Self>,
                 delivery: &'a mut Delivery<'_>,

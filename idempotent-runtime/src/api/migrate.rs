@@ -183,7 +183,7 @@ async fn apply_and_commit<DB: Database>(
     if !tables.claims.has_expiry_index {
         DB::create_expiry_index(connection).await?;
     }
-    execute::<DB>(connection, &DB::end_migration(server)).await.map(drop)
+    execute::<DB>(connection, &DB::end_migration(server)).await
 }
 
 /// Finds the tables, and fails if either is foreign. The connection must be in a transaction if `schema` is given.

@@ -8,7 +8,7 @@ use std::pin::pin;
 use sqlx::{Pool, Transaction};
 
 use super::call::Call;
-use crate::database::{Database, Dialect as _, Joinable};
+use crate::database::{BoxedSteps as _, Database, Joinable};
 use crate::pipeline::attempt::{Attempts, Next};
 use crate::pipeline::delivery::{Delivery, Work};
 use crate::pipeline::nesting::Running;

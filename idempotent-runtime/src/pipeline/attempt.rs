@@ -18,8 +18,17 @@ use crate::store::interface::{BeginOptions, LockWait, Server, Store};
 use crate::store::request::execute_checked;
 use crate::store::timeout::{DEFAULT_WAIT, RETRY_TIMEOUT, with_timeout};
 
-/// Why an attempt left nothing for the handler to do: its error, or `None` if no message is new.
-pub(crate) type Unclaimed = Option<sqlx::Error>;
+/// Why an attempt left nothing for the handler to do.
+pub(crate) enum Unclaimed {
+    NothingNew,
+    Failed(sqlx::Error),
+}
+
+impl From<sqlx::Error> for Unclaimed {
+    fn from(error: sqlx::Error) -> Self {
+        Self::Failed(error)
+    }
+}
 
 /// What follows such an attempt.
 pub(crate) enum Next {
@@ -83,7 +92,7 @@ impl<'p, DB: Store> Attempts<'p, DB> {
     /// transaction that this one may return borrows the connection.
     pub(crate) async fn begin_and_claim(&mut self, delivery: &mut Delivery<'_>) -> Result<Claimed<'_, DB>, Unclaimed> {
         if delivery.claims.is_empty() {
-            return Err(None);
+            return Err(Unclaimed::NothingNew);
         }
         delivery.validate()?;
         let guard = self.acquire(delivery).await?;
@@ -110,14 +119,19 @@ impl<'p, DB: Store> Attempts<'p, DB> {
         if delivery.has_advanced {
             with_timeout(execute_checked::<DB>(&mut transaction, DB::COMMIT)).await?;
         }
-        Err(None)
+        Err(Unclaimed::NothingNew)
     }
 
     /// Releases the connection of an attempt that claimed nothing, and decides whether to skip, try again or fail.
     pub(crate) async fn resolve(&mut self, delivery: &mut Delivery<'_>, unclaimed: Unclaimed) -> sqlx::Result<Next> {
         // Without a connection, there were no messages, a claim was invalid, or the pool failed.
-        let Some(mut guard) = self.guard.take() else { return unclaimed.map_or(Ok(Next::Skip), Err) };
-        if let Some(error) = unclaimed {
+        let Some(mut guard) = self.guard.take() else {
+            return match unclaimed {
+                Unclaimed::NothingNew => Ok(Next::Skip),
+                Unclaimed::Failed(error) => Err(error),
+            };
+        };
+        if let Unclaimed::Failed(error) = unclaimed {
             if !self.is_duplicate(guard.connection(), delivery, &error).await? {
                 return self.retry_or_fail(guard, delivery, error).await;
             }

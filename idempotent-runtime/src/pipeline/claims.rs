@@ -47,7 +47,7 @@ pub(super) async fn decide<DB: Store>(
         .collect();
 
     duplicates::compare_with_stored::<DB>(connection, delivery).await?;
-    sequence::keep_order::<DB>(connection, delivery, lock_wait).await?;
+    sequence::decide_in_input_order::<DB>(connection, delivery, lock_wait).await?;
     expiry::check_timestamps::<DB>(connection, delivery).await?;
     delivery.handler_start = Some(Instant::now());
     Ok(())

@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::store::errors::ErrorClass;
 use crate::store::guard::Cleanup;
 use crate::store::interface::{Condition, Store};
-use crate::store::request::{execute, execute_checked};
+use crate::store::request::{execute_checked, fetch_last_value};
 use crate::store::rows::{NewClaim, NewPosition, NewValue};
 use crate::store::timeout::with_timeout;
 
@@ -182,7 +182,7 @@ async fn may_be_written<DB: Store>(
     Witness { claim, token, find_hidden_work }: &Witness,
 ) -> sqlx::Result<bool> {
     if let Some(sql) = find_hidden_work
-        && !execute::<DB>(connection, sql).await?.is_empty()
+        && !fetch_last_value::<DB>(connection, sql).await?.is_empty()
     {
         return Ok(true);
     }

@@ -32,11 +32,12 @@ pub(super) fn validate(claim: &Claim) -> sqlx::Result<()> {
     Ok(())
 }
 
-/// Gives the messages the decisions that they would get one by one, and moves each entity to its last applied number.
+/// Gives the messages the decisions that they would get one by one: of several with one key only the first runs, and so
+/// does only a message that follows its entity's position. Moves each entity to its last applied number.
 ///
 /// It locks the positions, decides in memory, and writes the result, with a constant number of statements for each
 /// [`Store::MAX_ROWS`] messages.
-pub(super) async fn keep_order<DB: Store>(
+pub(super) async fn decide_in_input_order<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &mut Delivery<'_>,
     lock_wait: LockWait,

@@ -16,8 +16,13 @@ pub(crate) async fn fetch_text<DB: Store>(
     Ok(rows.into_iter().map(|row| row.into_iter().map(to_text).collect()).collect())
 }
 
+/// Sends statements in one request.
+pub(crate) async fn execute<DB: Store>(connection: &mut DB::Connection, sql: &str) -> sqlx::Result<()> {
+    DB::fetch_raw(connection, sql).await.map(drop)
+}
+
 /// Sends statements in one request, and returns their last value. It is empty if there is none.
-pub(crate) async fn execute<DB: Store>(connection: &mut DB::Connection, sql: &str) -> sqlx::Result<String> {
+pub(crate) async fn fetch_last_value<DB: Store>(connection: &mut DB::Connection, sql: &str) -> sqlx::Result<String> {
     let last_row = DB::fetch_raw(connection, sql).await?.pop();
     Ok(to_text(last_row.and_then(|mut row| row.pop()?)))
 }
@@ -27,7 +32,7 @@ pub(crate) async fn execute<DB: Store>(connection: &mut DB::Connection, sql: &st
 /// If the handler cancelled a ping or a `COPY`, sqlx reads each reply one request late. Without the check, the reply
 /// to an earlier request would pass for a successful commit.
 pub(crate) async fn execute_checked<DB: Store>(connection: &mut DB::Connection, sql: &str) -> sqlx::Result<()> {
-    expect_reply(&execute::<DB>(connection, sql).await?, "idempotent_claim")
+    expect_reply(&fetch_last_value::<DB>(connection, sql).await?, "idempotent_claim")
 }
 
 /// Fails unless the last value of a request is the constant that it selected.

@@ -17,7 +17,7 @@ use super::process::process;
 use crate::claim::Claim;
 use crate::database::Database;
 use crate::outcome::Outcome;
-use crate::pipeline::batch::shared::GroupRun;
+use crate::pipeline::batch::group_run::GroupRun;
 use crate::pipeline::delivery::{Decision, Delivery, Mode, Verdict, Work};
 use crate::telemetry;
 

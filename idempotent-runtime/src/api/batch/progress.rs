@@ -12,9 +12,9 @@ use crate::database::Database;
 use crate::error::Error;
 use crate::outcome::Outcome;
 use crate::pipeline::batch::contention::{Contention, Sharing};
+use crate::pipeline::batch::group_run::GroupRun;
 use crate::pipeline::batch::plan::Plan;
 use crate::pipeline::batch::recovery::{Ending, Step, next_step};
-use crate::pipeline::batch::shared::GroupRun;
 use crate::pipeline::delivery::{Decision, Delivery};
 
 pub(super) struct Progress<'p, DB: Database, T, E> {

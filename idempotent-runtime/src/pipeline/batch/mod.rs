@@ -7,13 +7,13 @@
 //! | module | job |
 //! |---|---|
 //! | `plan` | which messages form the next group |
-//! | `shared` | keeps the messages of a group apart, and records what happened |
+//! | `group_run` | keeps the messages of a group apart, and records what happened |
 //! | `recovery` | what follows a failed group |
 //! | `contention` | makes batches that block each other take turns, or stop sharing |
 
 pub(crate) mod contention;
+pub(crate) mod group_run;
 pub(crate) mod plan;
 pub(crate) mod recovery;
 #[cfg(test)]
 mod recovery_tests;
-pub(crate) mod shared;

@@ -8,7 +8,7 @@ use super::sql::literal;
 use crate::options::Isolation;
 use crate::store::batch::{BatchStore, Boundaries, Checking};
 use crate::store::interface::{BeginOptions, Server};
-use crate::store::request::execute;
+use crate::store::request::{execute, fetch_last_value};
 
 /// InnoDB reports a deadlock at once. The limit is for plain reads, which wait for locks only under `SERIALIZABLE`.
 const LIMIT_WAIT: &str = "SET @idempotent_batch_wait = @@innodb_lock_wait_timeout, innodb_lock_wait_timeout = 1";
@@ -25,7 +25,7 @@ impl BatchStore for MySql {
             "SET @idempotent_lock = concat('idempotent_', crc32(database()), '_', crc32({consumer}));
             SELECT get_lock(@idempotent_lock, if(version() LIKE '%MariaDB%', {seconds}, ceil({seconds})))"
         );
-        Ok(execute::<Self>(connection, &sql).await? == "1")
+        Ok(fetch_last_value::<Self>(connection, &sql).await? == "1")
     }
 
     async fn share(connection: &mut MySqlConnection, _checking: Checking) -> sqlx::Result<Option<Boundaries>> {
@@ -48,7 +48,7 @@ pub(super) async fn isolation(
     };
     let keeps_snapshot = match options.isolation {
         Some(level) => level == Isolation::RepeatableRead,
-        None => execute::<MySql>(connection, default_level).await? == "REPEATABLE-READ",
+        None => fetch_last_value::<MySql>(connection, default_level).await? == "REPEATABLE-READ",
     };
     Ok(if keeps_snapshot { Some(Isolation::Serializable) } else { options.isolation })
 }

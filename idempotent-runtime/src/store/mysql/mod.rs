@@ -19,7 +19,7 @@ use sqlx::{
 use self::lock_wait::{RESTORE_SESSION, fetch_bounded};
 use super::errors::ErrorCodes as _;
 use super::interface::{BeginOptions, Condition, Inserted, LockWait, Owner, Savepoint, Scope, Server, Store};
-use super::request::{RawValue, execute, execute_checked, raw_values, to_text};
+use super::request::{RawValue, execute_checked, fetch_last_value, raw_values, to_text};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
 
@@ -46,7 +46,7 @@ impl Store for MySql {
     const REPLY_MARKER: &str = "SELECT _ascii'idempotent_claim'";
 
     async fn identify(connection: &mut MySqlConnection) -> sqlx::Result<Server> {
-        Ok(server(&execute::<Self>(connection, "SELECT version()").await?))
+        Ok(server(&fetch_last_value::<Self>(connection, "SELECT version()").await?))
     }
 
     async fn begin<'c>(

@@ -70,11 +70,11 @@ impl Schema for MySql {
     }
 
     async fn upgrade_format_1(connection: &mut MySqlConnection) -> sqlx::Result<()> {
-        execute::<Self>(connection, UPGRADE_FORMAT_1).await.map(drop)
+        execute::<Self>(connection, UPGRADE_FORMAT_1).await
     }
 
     async fn create_expiry_index(connection: &mut MySqlConnection) -> sqlx::Result<()> {
-        execute::<Self>(connection, CREATE_EXPIRY_INDEX).await.map(drop)
+        execute::<Self>(connection, CREATE_EXPIRY_INDEX).await
     }
 
     fn is_contention(error: &dyn DatabaseError) -> bool {

@@ -19,7 +19,7 @@ use self::bind::{bind_claim, bind_claims, bind_key, bind_positions, query_by_key
 use self::lock_wait::{bounded_query, fetch_bounded};
 use super::errors::{ErrorClass, ErrorCodes as _};
 use super::interface::{BeginOptions, Condition, Inserted, LockWait, Owner, Savepoint, Scope, Server, Store};
-use super::request::{RawValue, execute, execute_checked, raw_values};
+use super::request::{RawValue, execute_checked, fetch_last_value, raw_values};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
 
@@ -34,7 +34,7 @@ impl Store for Postgres {
     const RESET_TRANSACTION: &str = "ROLLBACK; BEGIN; SELECT 'idempotent_claim'";
 
     async fn identify(connection: &mut PgConnection) -> sqlx::Result<Server> {
-        Ok(citus::server(&execute::<Self>(connection, citus::VERSION).await?))
+        Ok(citus::server(&fetch_last_value::<Self>(connection, citus::VERSION).await?))
     }
 
     async fn begin<'c>(
@@ -84,7 +84,7 @@ impl Store for Postgres {
             release = format!("CLOSE {name}; {release}");
             find_hidden_work = Some(format!("SELECT 1 FROM pg_cursors WHERE name = '{name}'"));
         }
-        match execute::<Self>(connection, &format!("{create}; {}", citus::VERSION)).await {
+        match fetch_last_value::<Self>(connection, &format!("{create}; {}", citus::VERSION)).await {
             Ok(version) => Ok(Some(Savepoint { server: citus::server(&version), release, find_hidden_work })),
             Err(error) => match Self::classify(&error) {
                 ErrorClass::NoTransaction | ErrorClass::TransactionAborted => Ok(None),

@@ -68,11 +68,11 @@ impl Schema for Postgres {
     }
 
     async fn upgrade_format_1(connection: &mut PgConnection) -> sqlx::Result<()> {
-        execute::<Self>(connection, UPGRADE_FORMAT_1).await.map(drop)
+        execute::<Self>(connection, UPGRADE_FORMAT_1).await
     }
 
     async fn create_expiry_index(connection: &mut PgConnection) -> sqlx::Result<()> {
-        execute::<Self>(connection, CREATE_EXPIRY_INDEX).await.map(drop)
+        execute::<Self>(connection, CREATE_EXPIRY_INDEX).await
     }
 
     async fn use_schema(connection: &mut PgConnection, name: &str) -> sqlx::Result<()> {
@@ -91,7 +91,7 @@ impl Schema for Postgres {
                 let message = format!("permission denied for schema {name:?}: grant USAGE on it to this account");
                 Err(sqlx::Error::Configuration(message.into()))
             }
-            None => execute::<Self>(connection, &format!("CREATE SCHEMA {}", quote_identifier(name))).await.map(drop),
+            None => execute::<Self>(connection, &format!("CREATE SCHEMA {}", quote_identifier(name))).await,
         }
     }
 

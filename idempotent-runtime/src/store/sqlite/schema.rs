@@ -72,7 +72,7 @@ impl Schema for Sqlite {
             suffix += 1;
             name = format!("{EXPIRY_INDEX_NAME}_{suffix}");
         }
-        execute::<Self>(connection, &CREATE_EXPIRY_INDEX.replace(EXPIRY_INDEX_NAME, &name)).await.map(drop)
+        execute::<Self>(connection, &CREATE_EXPIRY_INDEX.replace(EXPIRY_INDEX_NAME, &name)).await
     }
 
     fn is_contention(error: &dyn DatabaseError) -> bool {

@@ -14,7 +14,7 @@ use crate::pipeline::commit::drain;
 use crate::pipeline::delivery::{Delivery, Loss, Verdict};
 use crate::store::batch::{BatchStore, Boundaries, CONTENTION_THRESHOLD};
 use crate::store::errors::ErrorClass;
-use crate::store::request::{execute, expect_reply};
+use crate::store::request::{execute, expect_reply, fetch_last_value};
 use crate::store::timeout::{MAX_LOCK_WAIT, REPLY_TIMEOUT, with_timeout};
 
 /// One pass of the handler over a group. A message that runs alone gets the transaction of a single delivery.
@@ -174,7 +174,8 @@ impl GroupRun {
         let mut result = Ok(());
         // A transaction that needs spare levels may be aborted by now. Its rollback does the work of `after_all`.
         if self.sharing != Sharing::Alone && !(has_stopped && *spare_levels > 0) {
-            let reply = with_timeout(execute::<DB>(connection, &format!("{after_all}; SELECT {MARKER}"))).await;
+            let reply =
+                with_timeout(fetch_last_value::<DB>(connection, &format!("{after_all}; SELECT {MARKER}"))).await;
             result = reply.and_then(|reply| expect_reply(&reply, MARKER));
             if result.as_ref().is_err_and(|error| DB::classify(error) == ErrorClass::Refused) {
                 self.contention.check_after_each();

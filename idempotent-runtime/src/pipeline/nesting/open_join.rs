@@ -1,0 +1,57 @@
+//! Keeps track of a joined delivery until it has ended.
+
+use std::sync::Arc;
+
+use super::frame::{Frame, Witness};
+use crate::store::interface::Owner;
+
+/// A joined delivery that has not ended.
+pub(crate) struct OpenJoin {
+    /// The handler whose transaction it joined, or `None` if the application commits.
+    owner: Option<Arc<Frame>>,
+    consumer: &'static str,
+    token: i64,
+    has_returned: bool,
+}
+
+impl OpenJoin {
+    pub(crate) fn new(frame: &Frame, consumer: &'static str, token: i64) -> Self {
+        let owner = frame.enclosing().next().cloned();
+        Self { owner, consumer, token, has_returned: false }
+    }
+
+    pub(crate) fn owner(&self) -> Owner {
+        if self.owner.is_some() { Owner::Handler } else { Owner::Application }
+    }
+
+    /// Writes the entry in the owner's frame.
+    pub(crate) fn enter(&self, witness: impl FnOnce() -> Option<Witness>) {
+        if let Some(owner) = &self.owner {
+            owner.open_joins().insert(self.token, witness());
+        }
+    }
+
+    /// Records that all of the delivery's work is in the transaction, or none of it.
+    pub(crate) fn settle(&self) {
+        if let Some(owner) = &self.owner {
+            owner.open_joins().remove(&self.token);
+        }
+    }
+
+    /// Records that the caller gets a result.
+    pub(crate) fn close(mut self) {
+        self.has_returned = true;
+    }
+}
+
+impl Drop for OpenJoin {
+    fn drop(&mut self) {
+        if !self.has_returned && self.owner.is_none() {
+            tracing::error!(
+                consumer = self.consumer,
+                "a joined delivery was dropped before it finished; do not commit its transaction, which may hold the \
+                 claim and only part of the work"
+            );
+        }
+    }
+}

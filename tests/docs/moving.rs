@@ -113,6 +113,17 @@ async fn rejected_rows_are_reported_and_answered_from_the_old_table() {
 }
 
 #[tokio::test]
+async fn an_inserted_claim_has_no_response_to_replay() {
+    let db = Fixture::new().await;
+    let mut tx = db.app.begin().await.unwrap();
+    assert!(payment_claim(1, "k").unwrap().insert(&mut tx).await.unwrap());
+    tx.commit().await.unwrap();
+
+    assert_eq!(pay(&db.app, 1, "k", 500).await.unwrap(), Outcome::Duplicate);
+    assert_eq!(db.count("payments").await, 0);
+}
+
+#[tokio::test]
 async fn versions_that_run_side_by_side_give_the_same_responses() {
     let db = old_service().await;
     let before = old_version(&db.app, 1, "before").await;

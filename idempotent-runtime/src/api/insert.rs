@@ -14,12 +14,16 @@ use crate::store::token::random_token;
 impl Claim {
     /// Inserts this claim in your own transaction, and returns `false` if it already exists.
     ///
-    /// Use it to backfill claims. To process a message, prefer [`join`](crate::join): this method compares only the
-    /// consumer, the sender and the key. It logs a warning if the claim has a fingerprint, a sequence, `occurred_at`,
-    /// `wait` or `isolation`, because it applies none of them.
+    /// Use it to record a message that was processed some other way, so that a handler will skip it. To process a
+    /// message, use [`join`](crate::join) instead, because this method does less:
     ///
-    /// It also does not notice if the transaction ends early. On MySQL and MariaDB without a synced binary log, it can
-    /// return `false` for a claim that is not yet on disk.
+    /// - It stores no replay value. A handler with `replay` answers a retry of the message with
+    ///   [`Duplicate`](crate::Outcome::Duplicate), and has no response to return. To import saved responses, follow the
+    ///   [guide](crate::guide::moving#saved-responses).
+    /// - It compares only the consumer, the sender and the key. If the claim has a fingerprint, a sequence,
+    ///   `occurred_at`, `wait` or `isolation`, it logs a warning, because it applies none of them.
+    /// - It does not notice if the transaction ends before you commit.
+    /// - On MySQL and MariaDB without a synced binary log, it can return `false` for a claim that is not yet on disk.
     ///
     /// # Errors
     ///

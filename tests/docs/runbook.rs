@@ -1,6 +1,8 @@
 //! Stages each incident of the runbook and resolves it with the page's SQL, under the restricted account.
 
-use idempotent_runtime::{Claim, Error, Outcome, migrate, position, replay};
+use std::time::{Duration, SystemTime};
+
+use idempotent_runtime::{Claim, Error, Outcome, migrate, position, purge, replay};
 use servers::{Database, Server, eventually};
 use sqlx::{AssertSqlSafe, ColumnIndex, Decode, Executor, MySqlPool, Pool, Row as _, SqlitePool, Type};
 
@@ -148,4 +150,29 @@ async fn a_blocked_session_is_listed_with_its_blocker() {
         blocker.rollback().await
     };
     tokio::try_join!(db.app.execute("UPDATE accounts SET cents = 0"), observe).unwrap();
+}
+
+#[tokio::test]
+async fn raising_the_retention_runs_an_expired_message_a_second_time() {
+    const DAY: Duration = Duration::from_hours(24);
+    let db = Fixture::new().await;
+    let created = SystemTime::now() - 10 * DAY;
+    let claim = Claim::new("billing.expired", "evt_1").unwrap();
+    let pay = async |claim: Claim| {
+        let insert = "INSERT INTO payments (cents) VALUES (500)";
+        idempotent_runtime::deliver(&db.app, &claim, async |tx| tx.execute(insert).await.map(drop)).await
+    };
+
+    // The event was processed when it was new, and its claim has been purged since.
+    pay(claim.clone()).await.unwrap();
+    db.execute("UPDATE processed_messages SET expires_at = expires_at - interval '10 days'").await;
+    assert_eq!(purge(&db.app).await.unwrap(), 1);
+
+    let redelivery = claim.occurred_at(created);
+    let error = pay(redelivery.clone()).await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::Expired { .. })), "{error}");
+    assert_eq!(db.count("payments").await, 1);
+
+    assert_eq!(pay(redelivery.retention(30 * DAY)).await.unwrap(), Outcome::Processed(()));
+    assert_eq!(db.count("payments").await, 2);
 }

@@ -1,5 +1,7 @@
 //! Runs the guide's handlers under the restricted account, with one module for each page.
 
+mod batches;
+
 mod transactions {
     use crate::fixture::Fixture;
 
@@ -16,42 +18,6 @@ mod transactions {
         assert_eq!(on_message(&db.app, "1", 500).await.unwrap(), Outcome::Duplicate);
         refund_all(&db.app, "1").await.unwrap();
         assert_eq!(db.count("payments WHERE cents = -500").await, 1);
-    }
-}
-
-mod batches {
-    use crate::fixture::Fixture;
-
-    include_page!("batches");
-
-    fn credits() -> Vec<Credit> {
-        let credit = |id: &str, account| Credit { id: id.to_owned(), account, cents: 5 };
-        vec![credit("a", 3), credit("b", 2), credit("c", 1), credit("a", 3)]
-    }
-
-    #[tokio::test]
-    async fn batches_skip_duplicates_and_commit_around_a_failure() {
-        let db = Fixture::new().await;
-        db.execute("INSERT INTO accounts VALUES (1, 0), (3, 0)").await;
-        for _ in 0..2 {
-            on_messages(&db.app, credits()).await.unwrap();
-            import_payments(&db.app, credits()).await.unwrap();
-        }
-        assert!(grant_credit(&db.app, &credits()[0]).await.unwrap().is_duplicate());
-        assert_eq!(db.count("accounts WHERE cents = 5").await, 2);
-        assert_eq!(db.count("payments").await, 3);
-    }
-
-    #[tokio::test]
-    async fn a_dead_letter_costs_no_later_message_of_its_entity() {
-        let db = Fixture::new().await;
-        let amounts = (1..).zip(["bad", "5", "bad", "5", "5"]);
-        let entries: Vec<_> =
-            amounts.map(|(number, amount)| Entry { account: 1, number, amount: amount.to_owned() }).collect();
-        for chunk in entries.chunks(4) {
-            finish_chunk(&db.app, chunk).await.unwrap();
-        }
-        assert_eq!(db.count("payments").await, 3);
     }
 }
 

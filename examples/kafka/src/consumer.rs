@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use consumer_support::{Interrupted, RetryPolicy, Shutdown, is_reported_once, outage};
 use futures_util::StreamExt as _;
+use idempotent_runtime::Outcome;
 use rdkafka::consumer::Consumer as _;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::{ClientConfig, Message as _};
@@ -17,7 +18,7 @@ use tokio::sync::oneshot;
 use crate::handler::{Record, TOPIC, grant_credits, insert_dead_letter, store_dead_letter};
 use crate::offsets::{self, Client, StoredOffsets};
 use crate::out_of_range;
-use crate::plan::Plan;
+use crate::plan::{DeadLetter, Plan};
 
 const BATCH_SIZE: usize = 64;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -100,19 +101,30 @@ impl Consumer {
         Ok(())
     }
 
-    /// Tries each record once. Returns those that need another attempt, after waiting out their backoff.
+    /// Tries each record once, and returns those that need another attempt.
     async fn attempt(&self, records: Vec<Record>) -> Result<Vec<Record>, Interrupted> {
         let results = outage::retry_batch(&self.shutdown, || grant_credits(&self.pool, &records)).await?;
+        self.settle(records, results).await
+    }
+
+    /// Acts on every result. Returns the records that need another attempt, after waiting out their backoff.
+    async fn settle(
+        &self,
+        records: Vec<Record>,
+        results: Vec<Option<sqlx::Result<Outcome<()>>>>,
+    ) -> Result<Vec<Record>, Interrupted> {
         let mut plan = Plan::default();
         for (record, result) in records.into_iter().zip(results) {
             plan.add(record, result, &self.policy);
         }
 
-        for (record, error) in &plan.dead_letters {
+        for DeadLetter { record, error, is_blocked } in &plan.dead_letters {
             if is_reported_once(error) {
                 // The position may have passed this record already, and `store_dead_letter` would then skip it.
                 outage::retry_database(&self.shutdown, || insert_dead_letter(&self.pool, record, error)).await?;
-            } else {
+            }
+            if !is_blocked {
+                // This advances the position, so that a restart does not run the record again.
                 outage::retry_database(&self.shutdown, || store_dead_letter(&self.pool, record, error)).await?;
             }
         }
@@ -163,3 +175,7 @@ fn check_recoverable(error: KafkaError) -> anyhow::Result<()> {
         error => Err(error.into()),
     }
 }
+
+#[cfg(test)]
+#[path = "consumer_tests.rs"]
+mod tests;

@@ -12,10 +12,17 @@ use crate::handler::Record;
 
 #[derive(Default)]
 pub(crate) struct Plan {
-    pub(crate) dead_letters: Vec<(Record, sqlx::Error)>,
+    pub(crate) dead_letters: Vec<DeadLetter>,
     /// The records that run again after `backoff`, in their original order.
     pub(crate) remaining: Vec<Record>,
     pub(crate) backoff: Duration,
+}
+
+pub(crate) struct DeadLetter {
+    pub(crate) record: Record,
+    pub(crate) error: sqlx::Error,
+    /// Whether an earlier record of the partition runs again, so that the position must stay where it is.
+    pub(crate) is_blocked: bool,
 }
 
 impl Plan {
@@ -37,7 +44,7 @@ impl Plan {
                     }
                     Verdict::DeadLetter => {
                         println!("{partition}/{offset}: dead letter: {error}");
-                        self.dead_letters.push((record, error));
+                        self.dead_letters.push(DeadLetter { record, error, is_blocked });
                     }
                 }
             }
@@ -67,7 +74,7 @@ mod tests {
             plan.add(record(0, 6), Some(Err(dead_letter("malformed"))), &policy);
             plan.add(record(1, 7), Some(Err(dead_letter("malformed"))), &policy);
 
-            assert_eq!(plan.dead_letters.iter().map(|(record, _)| record.offset).collect::<Vec<_>>(), [4, 7]);
+            assert_eq!(plan.dead_letters.iter().map(|letter| letter.record.offset).collect::<Vec<_>>(), [4, 7]);
             assert_eq!(plan.remaining.iter().map(|record| record.offset).collect::<Vec<_>>(), [5, 6]);
             assert_eq!(plan.remaining[1].failed_attempts, 0);
         }

@@ -26,6 +26,8 @@ mod format3;
 mod frozen;
 #[rustfmt::skip]
 mod frozen3;
+#[rustfmt::skip]
+mod frozen_0_1_1;
 mod harness;
 mod interruptions;
 mod log;

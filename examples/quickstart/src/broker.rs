@@ -1,31 +1,53 @@
-//! A simulated broker that kills its consumer and redelivers unacknowledged messages.
+//! A simulated broker, which starts a consumer process, sends it messages and kills it.
 
 use std::io::{BufRead as _, BufReader, Write as _};
+use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
-use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 
-use crate::consumer::Message;
+use crate::consumer::{ACKNOWLEDGED, Handler, Message};
+use crate::crash::{Crash, WAITING};
+use crate::schedule::{Delivery, Event};
 
-/// Delivers every message, and returns how often the consumer was killed.
-pub(crate) fn deliver(database: &str, messages: &[Message]) -> anyhow::Result<u64> {
-    let mut consumer = Consumer::start(database)?;
-    let mut kills = 0;
-    for (index, message) in messages.iter().enumerate() {
-        if index % 10 == 5 {
-            consumer.send(message)?;
-            // The delay varies, so that some kills come before the commit and some after it.
-            std::thread::sleep(Duration::from_millis(3 * kills % 40));
-            consumer.kill()?;
-            kills += 1;
-            consumer = Consumer::start(database)?;
-        }
-        consumer.send(message)?;
-        consumer.wait_for_acknowledgement()?;
+pub(crate) struct Broker {
+    handler: Handler,
+    /// The URL of the consumer's database.
+    pub(crate) database: String,
+    /// The points at which the consumer has been killed.
+    kills: Vec<Crash>,
+    consumer: Consumer,
+}
+
+impl Broker {
+    /// Starts a consumer with its own database in `folder`.
+    pub(crate) fn start(handler: Handler, folder: &Path) -> anyhow::Result<Self> {
+        let database = format!("sqlite:{}.db?mode=rwc", folder.join(handler.command()).display());
+        let consumer = Consumer::start(handler, &database)?;
+        Ok(Self { handler, database, kills: Vec::new(), consumer })
     }
-    consumer.finish()?;
-    Ok(kills)
+
+    /// Returns once the consumer has acknowledged the message, or has been killed and started again.
+    pub(crate) fn deliver(&mut self, delivery: &Delivery<'_>) -> anyhow::Result<()> {
+        let kill_at = match delivery.event {
+            Event::Killed(crash) => Some(crash),
+            Event::Delivered | Event::SentAgain | Event::Redelivered => None,
+        };
+        self.consumer.send(&Message { delivery: delivery.id.to_owned(), kill_at })?;
+        let Some(crash) = kill_at else { return self.consumer.expect(ACKNOWLEDGED) };
+
+        self.consumer.expect(WAITING)?;
+        self.consumer.kill()?;
+        self.kills.push(crash);
+        self.consumer = Consumer::start(self.handler, &self.database)?;
+        Ok(())
+    }
+
+    /// Lets the consumer exit, and returns the points at which it was killed before that.
+    pub(crate) fn finish(self) -> anyhow::Result<Vec<Crash>> {
+        self.consumer.finish()?;
+        Ok(self.kills)
+    }
 }
 
 struct Consumer {
@@ -35,9 +57,9 @@ struct Consumer {
 }
 
 impl Consumer {
-    fn start(database: &str) -> anyhow::Result<Self> {
+    fn start(handler: Handler, database: &str) -> anyhow::Result<Self> {
         let mut process = Command::new(std::env::current_exe()?)
-            .args(["consume", database])
+            .args([handler.command(), database])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -51,13 +73,14 @@ impl Consumer {
         writeln!(self.input, "{}", serde_json::to_string(message)?).context("the consumer exited unexpectedly")
     }
 
-    fn wait_for_acknowledgement(&mut self) -> anyhow::Result<()> {
-        let length = self.output.read_line(&mut String::new())?;
-        anyhow::ensure!(length > 0, "the consumer exited without acknowledging a message");
+    fn expect(&mut self, expected: &str) -> anyhow::Result<()> {
+        let mut line = String::new();
+        ensure!(self.output.read_line(&mut line)? > 0, "the consumer exited without acknowledging a message");
+        ensure!(line.trim_end() == expected, "expected {expected:?} from the consumer, found {line:?}");
         Ok(())
     }
 
-    fn kill(mut self) -> anyhow::Result<()> {
+    fn kill(&mut self) -> anyhow::Result<()> {
         self.process.kill()?;
         self.process.wait()?;
         Ok(())
@@ -66,7 +89,7 @@ impl Consumer {
     fn finish(mut self) -> anyhow::Result<()> {
         drop(self.input);
         let status = self.process.wait()?;
-        anyhow::ensure!(status.success(), "the consumer failed ({status})");
+        ensure!(status.success(), "the consumer failed ({status})");
         Ok(())
     }
 }

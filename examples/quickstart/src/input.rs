@@ -4,14 +4,18 @@ use std::path::Path;
 
 use anyhow::{Context as _, anyhow, bail};
 use encoding_rs::{DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
-
-use crate::consumer::Message;
+use serde::Deserialize;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 const DOS_END_OF_FILE: char = '\u{1a}';
 
-/// Reads all messages, so that a bad line is reported before anything is delivered.
-pub(crate) fn read_messages(path: &Path) -> anyhow::Result<Vec<Message>> {
+#[derive(Deserialize)]
+struct Line {
+    delivery: String,
+}
+
+/// Returns the id of each message. It reads them all, so that a bad line is reported before anything is delivered.
+pub(crate) fn read_messages(path: &Path) -> anyhow::Result<Vec<String>> {
     let mut messages = Vec::new();
     for (index, line) in read_text(path)?.lines().enumerate() {
         // Concatenating files leaves these marks in the middle.
@@ -23,20 +27,20 @@ pub(crate) fn read_messages(path: &Path) -> anyhow::Result<Vec<Message>> {
     Ok(messages)
 }
 
-fn parse_line(line: &str) -> anyhow::Result<Message> {
+fn parse_line(line: &str) -> anyhow::Result<String> {
     const EXPECTED: &str = r#"each line must be a JSON object such as {"delivery": "order-1"}"#;
     if !line.starts_with('{') {
         bail!(EXPECTED);
     }
-    let message = serde_json::from_str::<Message>(line).map_err(|error| {
+    let Line { delivery } = serde_json::from_str(line).map_err(|error| {
         // serde_json sees one line at a time, so its line number is always 1.
         let reason = error.to_string().replace(" at line 1 column ", " at column ");
         anyhow!("{reason}; {EXPECTED}")
     })?;
-    if message.delivery.trim().is_empty() {
+    if delivery.trim().is_empty() {
         bail!("`delivery` is blank; {EXPECTED}");
     }
-    Ok(message)
+    Ok(delivery)
 }
 
 /// Decodes a file, and converts its line endings to `\n`.

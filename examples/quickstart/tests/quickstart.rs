@@ -33,12 +33,81 @@ fn utf16(text: &str, to_bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
     text.encode_utf16().flat_map(to_bytes).collect()
 }
 
+fn run_on_ids(ids: &[&str]) -> String {
+    let lines: Vec<_> = ids.iter().map(|id| serde_json::json!({ "delivery": id }).to_string()).collect();
+    success(run_on_file(lines.join("\n").as_bytes()))
+}
+
+#[track_caller]
+fn assert_shows_both_crashes(report: &str) {
+    let row = |event| report.lines().find(|line| line.contains(event)).expect(report);
+    assert_eq!(row("killed between write and commit").matches(" 0 parcels").count(), 2, "{report}");
+    assert_eq!(row("killed between commit and ack").matches(" 1 parcel").count(), 2, "{report}");
+}
+
 #[test]
 fn each_sample_message_has_one_effect() {
-    let report = success(run(&[]));
-    print!("{report}");
-    assert!(report.contains("of 100 distinct messages, to a consumer that was killed 13 times"));
-    assert!(report.ends_with(", 100 effects\n"));
+    let expected = "\
+Each message should ship one parcel. Two consumers get the same messages,
+and are killed at the same points.
+
+message  what happens                     with #[idempotent]    without it
+order-0  delivered                        1 parcel              1 parcel
+order-0  sent again                       1 parcel (duplicate)  2 parcels
+order-1  killed between write and commit  0 parcels             0 parcels
+order-1  redelivered                      1 parcel              1 parcel
+order-2  killed between commit and ack    1 parcel              1 parcel
+order-2  redelivered                      1 parcel (duplicate)  2 parcels
+... and 142 more
+
+Crashes in all: 7 before the commit, and 7 after it.
+Without the attribute: 141 effects, 41 too many.
+
+With #[idempotent]:
+148 deliveries of 100 distinct messages, to a consumer that was killed 14 times:
+41 duplicates skipped, 7 deliveries cut off, 100 effects
+";
+    assert_eq!(success(run(&[])), expected);
+}
+
+#[test]
+fn a_few_messages_are_enough_for_both_crashes() {
+    let inputs: &[(&[&str], usize)] = &[
+        (&["a"], 1),
+        (&["a", "a", "a"], 1),
+        (&["a", "b"], 2),
+        (&["a", "b", "c"], 3),
+        (&["a", "a", "a", "a", "a", "a", "b", "b", "a", "c"], 3),
+    ];
+    for (ids, distinct) in inputs {
+        let report = run_on_ids(ids);
+        assert_shows_both_crashes(&report);
+        // Each crash adds a delivery, and the one after the commit adds a duplicate.
+        let (deliveries, duplicates) = (ids.len() + 2, ids.len() - distinct + 1);
+        let totals = format!(
+            "Crashes in all: 1 before the commit, and 1 after it.\n\
+             Without the attribute: {} effects, {duplicates} too many.\n\n\
+             With #[idempotent]:\n\
+             {deliveries} deliveries of {distinct} distinct messages, to a consumer that was killed 2 times:\n\
+             {duplicates} duplicates skipped, 1 deliveries cut off, {distinct} effects\n",
+            ids.len() + 1
+        );
+        assert!(report.ends_with(&totals), "{ids:?}: {report}");
+    }
+}
+
+#[test]
+fn ids_are_printed_as_one_short_line_of_text() {
+    let report = run_on_ids(&["\u{1b}[2J\n'; --\0", &"é".repeat(5000)]);
+    assert!(report.contains(r"\u{1b}[2J\n\'; --\0"), "{report}");
+    assert!(report.lines().all(|line| line.chars().count() < 120 && !line.contains(char::is_control)), "{report}");
+    assert!(report.ends_with(", 2 effects\n"), "{report}");
+}
+
+#[test]
+fn other_fields_of_a_line_are_ignored() {
+    let report = success(run_on_file(br#"{"delivery":"a","kill_at":5}"#));
+    assert!(report.ends_with(", 1 effects\n"), "{report}");
 }
 
 #[test]
@@ -61,14 +130,19 @@ fn encodings_and_line_endings_give_the_same_result() {
     ];
     for (name, content) in files {
         let report = success(run_on_file(content));
-        assert!(report.starts_with("3 deliveries of 2 distinct messages"), "{name}: {report}");
+        assert!(report.contains("\n5 deliveries of 2 distinct messages"), "{name}: {report}");
         assert!(report.ends_with(", 2 effects\n"), "{name}: {report}");
     }
 }
 
 #[test]
-fn an_empty_file_has_no_effects() {
-    assert!(success(run_on_file(b"")).ends_with(", 0 effects\n"));
+fn an_empty_file_has_no_effects_and_shows_the_crashes_with_a_sample() {
+    for content in ["", "\n \n"] {
+        let report = success(run_on_file(content.as_bytes()));
+        assert!(report.starts_with("The file has no messages"), "{report}");
+        assert_shows_both_crashes(&report);
+        assert!(report.ends_with(", 0 effects\n"), "{report}");
+    }
 }
 
 #[test]

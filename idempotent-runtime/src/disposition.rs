@@ -47,10 +47,10 @@ impl Disposition {
     /// | `ColumnDecode` | the handler's query selects the wrong type |
     ///
     /// Give every consumer an attempt limit, and use [`dead_letter`] where you know that such an error is permanent.
+    /// [`is_transient`](crate::is_transient) says which of the retried errors are likely to pass by themselves.
     #[must_use]
     pub fn of(error: &(dyn StdError + 'static)) -> Self {
-        // The outermost recognized error decides.
-        let is_permanent = causes(error).find_map(is_permanent).unwrap_or(false);
+        let is_permanent = deciding_cause(error).and_then(is_permanent).unwrap_or(false);
         if is_permanent { Self::DeadLetter } else { Self::Retry }
     }
 }
@@ -82,6 +82,11 @@ pub fn dead_letter(error: impl Into<Box<dyn StdError + Send + Sync>>) -> sqlx::E
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 struct PermanentError(BoxDynError);
+
+/// Returns the error that decides the disposition, which is the outermost one that is recognized.
+pub(crate) fn deciding_cause<'e>(error: &'e (dyn StdError + 'static)) -> Option<&'e (dyn StdError + 'static)> {
+    causes(error).find(|&cause| is_permanent(cause).is_some())
+}
 
 /// Classifies one error in a chain of sources. Returns `None` to leave the decision to its source.
 fn is_permanent(error: &(dyn StdError + 'static)) -> Option<bool> {

@@ -104,11 +104,13 @@ mod key;
 mod options;
 mod outcome;
 mod pipeline;
+mod status;
 mod store;
 mod telemetry;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod timestamp;
+mod transient;
 
 pub use api::batch::deliver_batch;
 pub use api::deliver::deliver;
@@ -132,6 +134,8 @@ pub use idempotent_macros::{KeyPart, idempotent};
 pub use key::{KeyPart, Template};
 pub use options::{Isolation, Ties};
 pub use outcome::{Batch, Outcome};
+pub use status::http_status;
 #[cfg(feature = "json")]
 pub use timestamp::{JsonExt, JsonTimestamp};
 pub use timestamp::{Timestamp, UnixMillis, UnixSeconds};
+pub use transient::is_transient;

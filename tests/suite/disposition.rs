@@ -12,7 +12,7 @@ use crate::Db;
 use crate::suite::harness::{World, claim, deliver_to, record};
 
 #[derive(Debug, thiserror::Error)]
-enum AppError {
+pub(super) enum AppError {
     #[error("the delivery failed")]
     Source(#[from] sqlx::Error),
     #[error(transparent)]
@@ -22,7 +22,7 @@ enum AppError {
 }
 
 /// The ways in which applications wrap errors.
-const WRAPPERS: [fn(sqlx::Error) -> Box<dyn StdError>; 8] = [
+pub(super) const WRAPPERS: [fn(sqlx::Error) -> Box<dyn StdError>; 8] = [
     |error| error.into(),
     |error| AppError::from(error).into(),
     |error| AppError::Transparent(error).into(),

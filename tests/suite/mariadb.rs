@@ -67,6 +67,21 @@ pub(crate) const ERROR_TABLES: &str = "
 pub(crate) const IDENTIFIER_QUOTE: &str = "`";
 /// Makes the session read-only.
 pub(crate) const READ_ONLY: &str = "SET SESSION TRANSACTION READ ONLY";
+/// Locks the rows of `accounts`, and fails if it would have to wait.
+pub(crate) const LOCK_ACCOUNTS_AT_ONCE: &str = "SELECT * FROM accounts FOR UPDATE NOWAIT";
+/// Error codes, and whether each is transient.
+pub(crate) const TRANSIENT_CODES: &[(&str, bool)] = &[
+    ("1020", true),
+    ("1040", true),
+    ("1053", true),
+    ("1290", true),
+    ("1969", true),
+    ("3101", true),
+    ("1021", false),
+    ("1045", false),
+    ("1153", false),
+    ("1644", false),
+];
 /// A URL at which no database exists.
 pub(crate) const NOWHERE: &str = "mysql://root@127.0.0.1:1/missing";
 /// Sets the time zone of a session.
@@ -90,4 +105,9 @@ pub(crate) async fn database() -> servers::Database {
 /// Returns the statement that terminates a connection.
 pub(crate) fn kill(session: i64) -> String {
     format!("KILL {session}")
+}
+
+/// Returns a statement that fails with this number and text.
+pub(crate) fn raise(code: &str, text: &str) -> String {
+    format!("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = {code}, MESSAGE_TEXT = '{text}'")
 }

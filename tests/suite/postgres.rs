@@ -62,6 +62,21 @@ pub(crate) const ERROR_TABLES: &str = "
 pub(crate) const IDENTIFIER_QUOTE: &str = "\"";
 /// Makes the session read-only.
 pub(crate) const READ_ONLY: &str = "SET default_transaction_read_only = on";
+/// Locks the rows of `accounts`, and fails if it would have to wait.
+pub(crate) const LOCK_ACCOUNTS_AT_ONCE: &str = "SELECT * FROM accounts FOR UPDATE NOWAIT";
+/// Error codes, and whether each is transient.
+pub(crate) const TRANSIENT_CODES: &[(&str, bool)] = &[
+    ("08006", true),
+    ("40001", true),
+    ("53300", true),
+    ("57014", true),
+    ("57P03", true),
+    ("08P01", false),
+    ("28P01", false),
+    ("40002", false),
+    ("53100", false),
+    ("57P04", false),
+];
 /// A URL at which no database exists.
 pub(crate) const NOWHERE: &str = "postgres://postgres@127.0.0.1:1/missing";
 /// Sets the time zone of a session.
@@ -91,4 +106,9 @@ pub(crate) async fn database() -> servers::Database {
 /// Returns the statement that terminates a connection.
 pub(crate) fn kill(session: i64) -> String {
     format!("SELECT pg_terminate_backend({session})")
+}
+
+/// Returns a statement that fails with this code and text.
+pub(crate) fn raise(code: &str, text: &str) -> String {
+    format!("DO $$ BEGIN RAISE '{text}' USING ERRCODE = '{code}'; END $$")
 }

@@ -45,6 +45,8 @@ pub(crate) const ERROR_TABLES: &str = "
 pub(crate) const IDENTIFIER_QUOTE: &str = "\"";
 /// Makes the session read-only.
 pub(crate) const READ_ONLY: &str = "PRAGMA query_only = 1";
+/// Locks the rows of `accounts`, and fails if it would have to wait.
+pub(crate) const LOCK_ACCOUNTS_AT_ONCE: &str = "PRAGMA busy_timeout = 0; UPDATE accounts SET cents = 2";
 /// A URL at which no database exists.
 pub(crate) const NOWHERE: &str = "sqlite:///missing/test.sqlite";
 

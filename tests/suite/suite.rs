@@ -29,4 +29,5 @@ mod replay;
 mod sequence;
 mod spans;
 mod testing_check;
+pub(crate) mod transient;
 pub(crate) mod wait;

@@ -128,6 +128,11 @@ fn own_results<T>(
     }
 }
 
+/// Returns whether no message can succeed at the moment.
+///
+/// This differs from [`idempotent_runtime::is_transient`] in both directions, because these retries have no limit. One
+/// message can cause a deadlock or a statement timeout every time, so those have to use up its attempts. A refused login
+/// or a full disk does not pass by itself, but it is no message's fault.
 fn is_outage(error: &sqlx::Error) -> bool {
     if let Some(error) = Error::find(error) {
         return matches!(error, Error::CommitUnknown { .. } | Error::NotMigrated { .. });

@@ -3,7 +3,7 @@
 use axum::extract::rejection::JsonRejection;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use idempotent_runtime::{Disposition, Error};
+use idempotent_runtime::{Disposition, Error, http_status};
 use serde_json::json;
 
 pub(crate) struct Problem {
@@ -36,22 +36,23 @@ impl From<sqlx::Error> for Problem {
     fn from(error: sqlx::Error) -> Self {
         // The details go to the log only, since database errors reveal the schema.
         eprintln!("request failed: {:?}", error.to_string());
+        let status = StatusCode::from_u16(http_status(&error)).expect("a valid status");
         let (status, detail) = match Error::find(&error) {
-            Some(Error::MissingKey { .. }) => {
-                (StatusCode::BAD_REQUEST, "the Idempotency-Key header and the account must not be blank")
-            }
-            Some(Error::InProgress { .. }) => (StatusCode::CONFLICT, "a request with this key is still in progress"),
+            Some(Error::MissingKey { .. }) => (status, "the Idempotency-Key header and the account must not be blank"),
+            Some(Error::InProgress { .. }) => (status, "a request with this key is still in progress"),
             Some(Error::FingerprintMismatch { .. }) => {
-                (StatusCode::UNPROCESSABLE_ENTITY, "this key was used for a different request: use a new key")
+                (status, "this key was used for a different request: use a new key")
             }
+            Some(Error::TransactionLost { claim_kept: true, .. }) => {
+                (status, "the payment may have been made: check the account")
+            }
+            // The response echoes the request's `metadata`, so here the request is at fault.
             Some(Error::ValueTooLarge { .. }) => {
                 (StatusCode::PAYLOAD_TOO_LARGE, "the response is too large to store: keep `metadata` under 750 kB")
             }
-            Some(Error::TransactionLost { claim_kept: true, .. }) => {
-                (StatusCode::INTERNAL_SERVER_ERROR, "the payment may have been made: check the account")
-            }
             _ => match Disposition::of(&error) {
-                Disposition::DeadLetter => (StatusCode::BAD_REQUEST, "the request has a value that cannot be stored"),
+                Disposition::DeadLetter => (status, "the request has a value that cannot be stored"),
+                // `http_status` would say 500 for a bad deploy. This API asks its clients to outlast that too.
                 Disposition::Retry => (StatusCode::SERVICE_UNAVAILABLE, "retry the request with the same key"),
             },
         };

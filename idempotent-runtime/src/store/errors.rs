@@ -40,6 +40,9 @@ pub(crate) trait ErrorCodes {
 
     /// Returns whether this database rejected a value as too long, malformed or failing a `CHECK`.
     fn is_rejected_value(error: &dyn DatabaseError) -> bool;
+
+    /// Returns whether this database reported contention or an outage. The error may come from any statement.
+    fn has_transient_code(error: &dyn DatabaseError) -> bool;
 }
 
 /// Applies [`ErrorCodes::is_rejected_value`] to an error from any database.
@@ -53,6 +56,19 @@ pub(crate) fn is_rejected_value(error: &dyn DatabaseError) -> bool {
         sqlx::Sqlite::is_rejected_value,
     ];
     databases.iter().any(|is_rejected| is_rejected(error))
+}
+
+/// Applies [`ErrorCodes::has_transient_code`] to an error from any database.
+pub(crate) fn has_transient_code(error: &dyn DatabaseError) -> bool {
+    let databases: &[fn(&dyn DatabaseError) -> bool] = &[
+        #[cfg(feature = "postgres")]
+        sqlx::Postgres::has_transient_code,
+        #[cfg(feature = "mysql")]
+        sqlx::MySql::has_transient_code,
+        #[cfg(feature = "sqlite")]
+        sqlx::Sqlite::has_transient_code,
+    ];
+    databases.iter().any(|is_transient| is_transient(error))
 }
 
 /// Translates an error from claiming a message.

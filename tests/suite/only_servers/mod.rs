@@ -13,3 +13,4 @@ mod purge_concurrency;
 mod reply_timeouts;
 mod round_trips;
 mod session_clocks;
+mod transient;

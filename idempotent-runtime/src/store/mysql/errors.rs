@@ -47,6 +47,34 @@ impl ErrorCodes for sqlx::MySql {
             number => INVALID_VALUE.contains(&number),
         }
     }
+
+    fn has_transient_code(error: &dyn DatabaseError) -> bool {
+        const TRANSIENT: [u16; 22] = [
+            1020, // ER_CHECKREAD
+            1040, // ER_CON_COUNT_ERROR
+            1047, // ER_UNKNOWN_COM_ERROR, from a Galera node that is not ready
+            1053, // ER_SERVER_SHUTDOWN
+            1152, // ER_ABORTING_CONNECTION
+            1158, // ER_NET_READ_ERROR
+            1159, // ER_NET_READ_INTERRUPTED
+            1160, // ER_NET_ERROR_ON_WRITE
+            1161, // ER_NET_WRITE_INTERRUPTED
+            1203, // ER_TOO_MANY_USER_CONNECTIONS
+            1205, // ER_LOCK_WAIT_TIMEOUT
+            1213, // ER_LOCK_DEADLOCK
+            1290, // ER_OPTION_PREVENTS_STATEMENT, for `read_only`
+            1317, // ER_QUERY_INTERRUPTED
+            1792, // ER_CANT_EXECUTE_IN_READ_ONLY_TRANSACTION
+            1836, // ER_READ_ONLY_MODE
+            1927, // ER_CONNECTION_KILLED (MariaDB)
+            1969, // ER_STATEMENT_TIMEOUT (MariaDB)
+            3024, // ER_QUERY_TIMEOUT (MySQL)
+            3101, // ER_TRANSACTION_ROLLBACK_DURING_COMMIT, a conflict in Group Replication
+            3169, // ER_SESSION_WAS_KILLED (MySQL)
+            3572, // ER_LOCK_NOWAIT (MySQL)
+        ];
+        error.try_downcast_ref::<MySqlDatabaseError>().is_some_and(|error| TRANSIENT.contains(&error.number()))
+    }
 }
 
 fn number(error: &sqlx::Error) -> Option<u16> {

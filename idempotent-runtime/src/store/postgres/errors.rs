@@ -58,4 +58,31 @@ impl ErrorCodes for sqlx::Postgres {
             code => INVALID_VALUE.contains(&code),
         }
     }
+
+    fn has_transient_code(error: &dyn DatabaseError) -> bool {
+        const TRANSIENT: [&str; 13] = [
+            "25006", // read_only_sql_transaction
+            "25P03", // idle_in_transaction_session_timeout
+            "25P04", // transaction_timeout
+            "40001", // serialization_failure
+            "40003", // statement_completion_unknown
+            "40P01", // deadlock_detected
+            "53300", // too_many_connections
+            "55P03", // lock_not_available
+            "57014", // query_canceled
+            "57P01", // admin_shutdown
+            "57P02", // crash_shutdown
+            "57P03", // cannot_connect_now
+            "57P05", // idle_session_timeout
+        ];
+        const CONNECTION_EXCEPTION: &str = "08";
+        const PROTOCOL_VIOLATION: &str = "08P01";
+
+        let Some(error) = error.try_downcast_ref::<PgDatabaseError>() else { return false };
+        match error.code() {
+            // PgBouncer closes connections with this code. PostgreSQL also raises it for a parameter that was not bound.
+            PROTOCOL_VIOLATION => error.severity() == PgSeverity::Fatal,
+            code => code.starts_with(CONNECTION_EXCEPTION) || TRANSIENT.contains(&code),
+        }
+    }
 }

@@ -7,7 +7,9 @@ use crate::store::errors::{ErrorClass, ErrorCodes};
 
 pub(super) const SQLITE_ERROR: u32 = 1;
 const SQLITE_BUSY: u32 = 5;
+const SQLITE_LOCKED: u32 = 6;
 const SQLITE_READONLY: u32 = 8;
+const SQLITE_PROTOCOL: u32 = 15;
 const SQLITE_CONSTRAINT: u32 = 19;
 
 impl ErrorCodes for sqlx::Sqlite {
@@ -37,10 +39,20 @@ impl ErrorCodes for sqlx::Sqlite {
         let code = error.try_downcast_ref().and_then(SqliteError::code);
         code.is_some_and(|code| INVALID_VALUE.contains(&&*code))
     }
+
+    fn has_transient_code(error: &dyn DatabaseError) -> bool {
+        // `SQLITE_PROTOCOL` is a lost race for the lock of a WAL file.
+        let code = error.try_downcast_ref::<SqliteError>().and_then(|error| low_byte(error));
+        matches!(code, Some(SQLITE_BUSY | SQLITE_LOCKED | SQLITE_READONLY | SQLITE_PROTOCOL))
+    }
 }
 
 /// Returns the low byte of the extended code that sqlx reports, so that `SQLITE_BUSY_RECOVERY` is `SQLITE_BUSY`.
 pub(super) fn primary_code(error: &sqlx::Error) -> Option<u32> {
-    let extended: u32 = error.as_database_error()?.code()?.parse().ok()?;
+    low_byte(error.as_database_error()?)
+}
+
+fn low_byte(error: &dyn DatabaseError) -> Option<u32> {
+    let extended: u32 = error.code()?.parse().ok()?;
     Some(extended & 0xFF)
 }

@@ -1,0 +1,119 @@
+//! Recognises the errors that pass by themselves.
+
+use std::error::Error as StdError;
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+
+use crate::disposition::Disposition;
+use crate::error::{Error, causes, database_error};
+use crate::store::errors::has_transient_code;
+
+/// Returns whether the same message is likely to succeed soon, with nothing changed.
+///
+/// Use it to tell an outage or contention from a failure that someone has to look at, for example to choose between
+/// the statuses 503 and 500. To decide whether a message is redelivered at all, use [`Disposition::of`]. That also
+/// retries errors that are not transient, such as a foreign key violation, a bad statement or an unknown error.
+///
+/// These errors are transient:
+///
+/// - [`Error::InProgress`] and [`Error::CommitUnknown`];
+/// - [`sqlx::Error::PoolTimedOut`], [`sqlx::Error::Io`] and [`sqlx::Error::WorkerCrashed`];
+/// - any [`io::Error`] whose kind says that a connection was refused, was lost or timed out, including `UnexpectedEof`;
+/// - database errors with one of the codes below. Their text is never read.
+///
+/// | cause | PostgreSQL | MySQL, MariaDB | SQLite |
+/// |---|---|---|---|
+/// | deadlock, serialization failure | 40001, 40P01 | 1020, 1213, 3101 | |
+/// | lock timeout | 55P03 | 1205, 3572 | `BUSY`, `LOCKED`, `PROTOCOL` |
+/// | statement timed out or was cancelled | 57014 | 1317, 1969, 3024 | |
+/// | read-only, as after a failover | 25006 | 1290, 1792, 1836 | `READONLY` |
+/// | shutting down or not ready | 57P01, 57P02, 57P03 | 1047, 1053 | |
+/// | too many connections | 53300 | 1040, 1203 | |
+/// | lost connection | class 08 (08P01 only if fatal), 25P03, 25P04, 40003, 57P05 | 1152, 1158 to 1161, 1927, 3169 | |
+///
+/// An error that is marked with [`dead_letter`](crate::dead_letter) is never transient. A transient error can still
+/// repeat, as when a statement always outlasts its timeout, so keep an attempt limit.
+///
+/// ```
+/// use idempotent_runtime::is_transient;
+///
+/// let error = anyhow::Error::from(sqlx::Error::PoolTimedOut).context("granting credit");
+/// assert!(is_transient(error.as_ref()));
+/// assert!(!is_transient(&sqlx::Error::RowNotFound));
+/// ```
+///
+/// # Wrapped errors
+///
+/// The cause is found through `anyhow`, boxes and your own error types, with one limit. `#[error(transparent)]` hides
+/// the [`sqlx::Error`] and exposes only its source, and so does converting an `anyhow::Error` to a box. That is enough
+/// for database errors, lost connections and this library's errors. But `PoolTimedOut` and `WorkerCrashed` have no
+/// source, so they count as unknown errors, as does an `Io` error of another kind, such as a failed DNS lookup.
+///
+/// A database that is down usually shows as `PoolTimedOut`, so give the variant a message of its own:
+///
+/// ```
+/// #[derive(Debug, thiserror::Error)]
+/// enum AppError {
+///     #[error("{0}")] // instead of `transparent`
+///     Database(#[from] sqlx::Error),
+/// }
+///
+/// assert!(idempotent_runtime::is_transient(&AppError::from(sqlx::Error::PoolTimedOut)));
+/// ```
+#[must_use]
+pub fn is_transient(error: &(dyn StdError + 'static)) -> bool {
+    // The outermost recognized error decides.
+    Disposition::of(error) == Disposition::Retry && causes(error).find_map(is_transient_cause).unwrap_or(false)
+}
+
+/// Classifies one error in a chain of sources. Returns `None` to leave the decision to its source.
+fn is_transient_cause(error: &(dyn StdError + 'static)) -> Option<bool> {
+    if let Some(error) = library_error(error) {
+        return Some(matches!(error, Error::InProgress { .. } | Error::CommitUnknown { .. }));
+    }
+    if let Some(error) = database_error(error) {
+        return Some(has_transient_code(error));
+    }
+    if let Some(error) = error.downcast_ref::<io::Error>() {
+        if is_connection_failure(error.kind()) {
+            return Some(true);
+        }
+        // The `source` of an `io::Error` skips the error that it wraps.
+        return is_transient_cause(error.get_ref()?);
+    }
+    match sqlx_error(error)? {
+        sqlx::Error::Io(_) | sqlx::Error::PoolTimedOut | sqlx::Error::WorkerCrashed => Some(true),
+        // A value that ends early is an `UnexpectedEof` too.
+        sqlx::Error::ColumnDecode { .. } | sqlx::Error::Decode(_) | sqlx::Error::Encode(_) => Some(false),
+        _ => None,
+    }
+}
+
+/// Downcasts to this library's error, without looking at the sources.
+pub(crate) fn library_error<'e>(error: &'e (dyn StdError + 'static)) -> Option<&'e Error> {
+    error.downcast_ref().or_else(|| database_error(error)?.try_downcast_ref())
+}
+
+/// Downcasts to a `sqlx::Error`, also in a `Box` or an `Arc`, whose `source` skips it.
+fn sqlx_error<'e>(error: &'e (dyn StdError + 'static)) -> Option<&'e sqlx::Error> {
+    let boxed = || error.downcast_ref::<Box<sqlx::Error>>().map(Box::as_ref);
+    let shared = || error.downcast_ref::<Arc<sqlx::Error>>().map(Arc::as_ref);
+    error.downcast_ref().or_else(boxed).or_else(shared)
+}
+
+fn is_connection_failure(kind: ErrorKind) -> bool {
+    matches!(
+        kind,
+        ErrorKind::BrokenPipe
+            | ErrorKind::ConnectionAborted
+            | ErrorKind::ConnectionRefused
+            | ErrorKind::ConnectionReset
+            | ErrorKind::HostUnreachable
+            | ErrorKind::NetworkDown
+            | ErrorKind::NetworkUnreachable
+            | ErrorKind::NotConnected
+            | ErrorKind::TimedOut
+            // How sqlx reports a connection that the server closed.
+            | ErrorKind::UnexpectedEof
+    )
+}

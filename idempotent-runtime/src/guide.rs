@@ -1,4 +1,42 @@
-//! The user guide. Start with [`guarantees`], [`keys`] and [`errors`], and look up the rest as you need it.
+//! The user guide. If you are new to the library, begin with the [tutorial].
+//!
+//! # Start
+//!
+//! Read these before you deploy your first handler.
+//!
+//! | page | covers |
+//! |---|---|
+//! | [Tutorial](tutorial) | From an empty folder to a webhook that is ready to deploy |
+//! | [Guarantees](guarantees) | The terms, what you can rely on, and the limits |
+//! | [Keys](keys) | Choosing a key, a consumer name and a retention |
+//! | [Errors](errors) | Which failures to retry, and which to dead-letter |
+//! | [Testing](testing) | Testing a handler against a database |
+//!
+//! # Features
+//!
+//! Look these up when you need them.
+//!
+//! | page | covers |
+//! |---|---|
+//! | [HTTP](http) | An `Idempotency-Key` endpoint, replayed responses, webhook statuses |
+//! | [Other services](services) | Sending mail and calling payment APIs |
+//! | [Transports](transports) | RabbitMQ, NATS, Kafka and SQS |
+//! | [Transactions](transactions) | Joining your own transaction, isolation, timeouts |
+//! | [Batches](batches) | Many messages in one transaction |
+//! | [Ordering](order) | Messages that arrive out of order, stream offsets |
+//! | [Tenants](tenants) | Row-level security, roles, a schema for each tenant |
+//!
+//! # Operations
+//!
+//! These are for a service that is in production, or about to be.
+//!
+//! | page | covers |
+//! |---|---|
+//! | [Observability](observability) | Logs, traces and metrics |
+//! | [Operating](operating) | Database accounts, PgBouncer, the runbook |
+//! | [Scaling](scale) | Sizing, partitions, replicas and backups |
+//! | [Adopting](moving) | Moving an existing service to this library |
+//! | [Upgrading](upgrading) | Using your own migrations, and upgrading the library |
 #![allow(clippy::doc_markdown, reason = "product names are not identifiers")]
 
 /// Declares a module for each Markdown page.
@@ -39,5 +77,6 @@ pages! {
     testing,
     transactions,
     transports,
+    tutorial,
     upgrading,
 }

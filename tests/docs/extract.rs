@@ -9,6 +9,8 @@ const GUIDE: &str = "../idempotent-runtime/src/guide";
 
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed={GUIDE}");
+    // The tutorial's test runs cargo, which reuses this build only if it has the same wrapper.
+    println!("cargo::rustc-env=WORKSPACE_WRAPPER={}", env::var("RUSTC_WORKSPACE_WRAPPER").unwrap_or_default());
     let output = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     for entry in fs::read_dir(GUIDE)? {
         let entry = entry?;

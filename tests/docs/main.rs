@@ -20,3 +20,4 @@ mod readme;
 mod runbook;
 mod scale;
 mod tenants;
+mod tutorial;

@@ -13,6 +13,20 @@ async fn a_bad_message_is_dead_lettered_and_a_bad_deploy_is_retried() {
     assert_eq!(on_message(&db.app, "3", "500").await, "redeliver after a backoff");
 }
 
+#[tokio::test]
+async fn a_bad_deploy_needs_attention_and_a_lock_timeout_does_not() {
+    let db = Fixture::new().await;
+    db.execute("ALTER ROLE app SET lock_timeout = '10ms'").await;
+    let app = PgPool::connect_with((*db.app.connect_options()).clone()).await.unwrap();
+    let mut lock = db.owner.begin().await.unwrap();
+    sqlx::query("LOCK payments").execute(&mut *lock).await.unwrap();
+    assert!(!needs_attention(&record_payment(&app, "1", "500").await.unwrap_err()));
+
+    sqlx::query("DROP TABLE payments").execute(&mut *lock).await.unwrap();
+    lock.commit().await.unwrap();
+    assert!(needs_attention(&record_payment(&app, "1", "500").await.unwrap_err()));
+}
+
 fn check_stock(order: &str) -> io::Result<()> {
     if order == "sold out" { Err(io::ErrorKind::NotFound.into()) } else { Ok(()) }
 }

@@ -3,9 +3,74 @@
 use idempotent_runtime::{Claim, Error, deliver};
 use serde_json::Value;
 
-use crate::fixture::Fixture;
+use crate::fixture::{Fixture, page};
+use crate::markdown::code_blocks;
 
 include_page!("http");
+
+#[derive(Clone)]
+struct User {
+    account: i64,
+}
+
+/// Serves the page's endpoint, and returns a function that posts a key and a body to it.
+async fn serve(pool: PgPool) -> impl AsyncFn(Option<&str>, &str) -> (u16, String) {
+    let app = axum::Router::new().route("/payments", axum::routing::post(post_payment));
+    let app = app.layer(Extension(User { account: 1 })).with_state(pool);
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/payments", listener.local_addr().unwrap());
+    tokio::spawn(axum::serve(listener, app).into_future());
+
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    async move |key, body| {
+        let mut request = client.post(&url).body(body.to_owned());
+        if let Some(key) = key {
+            request = request.header("Idempotency-Key", key);
+        }
+        let response = request.send().await.unwrap();
+        (response.status().as_u16(), response.text().await.unwrap())
+    }
+}
+
+#[test]
+fn the_endpoint_needs_at_most_15_lines_besides_its_handler() {
+    let page = page("http");
+    let endpoint = code_blocks(&page, "rust").into_iter().find(|block| block.contains("fn post_payment")).unwrap();
+    assert!(endpoint.lines().filter(|line| !line.is_empty()).count() <= 15, "{endpoint}");
+}
+
+#[tokio::test]
+async fn the_endpoint_answers_as_the_table_says() {
+    const BODY: &str = r#"{"cents": 500}"#;
+    let db = Fixture::new().await;
+    let post = serve(db.app.clone()).await;
+    assert_eq!(post(Some("paid"), BODY).await, (201, "1".to_owned()));
+    assert_eq!(post(Some("paid"), BODY).await, (201, "1".to_owned()));
+    assert_eq!(post(Some("paid"), r#"{"cents": 900}"#).await.0, 422);
+    assert_eq!(post(None, BODY).await.0, 400);
+    assert_eq!(post(Some(""), BODY).await.0, 400);
+    assert_eq!(post(Some("new"), "{").await.0, 400);
+
+    let mut first = db.app.begin().await.unwrap();
+    Claim::new("tests.create_payment", "running").unwrap().sender(1).insert(&mut first).await.unwrap();
+    assert_eq!(post(Some("running"), BODY).await.0, 409);
+    first.rollback().await.unwrap();
+
+    db.execute("UPDATE processed_messages SET value = NULL").await;
+    assert_eq!(post(Some("paid"), BODY).await.0, 409);
+
+    db.execute("ALTER TABLE payments ADD FOREIGN KEY (account) REFERENCES accounts NOT VALID").await;
+    assert_eq!(post(Some("new"), BODY).await.0, 500);
+    assert_eq!(db.count("payments").await, 1);
+}
+
+#[tokio::test]
+async fn the_endpoint_answers_503_while_the_database_is_down() {
+    let options = sqlx::postgres::PgPoolOptions::new().acquire_timeout(std::time::Duration::from_millis(100));
+    let nowhere = format!("postgres://app@127.0.0.1:{}/app", servers::free_port());
+    let post = serve(options.connect_lazy(&nowhere).unwrap()).await;
+    assert_eq!(post(Some("k"), r#"{"cents": 500}"#).await.0, 503);
+}
 
 #[tokio::test]
 async fn a_response_is_replayed_only_for_the_same_account_and_body() {

@@ -4,6 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use pulldown_cmark::{Event, Parser, Tag};
+
 use crate::fixture::repository;
 use crate::markdown::code_blocks;
 
@@ -45,6 +47,22 @@ fn check_program(name: &str, source: &str, patch: &str) {
     assert_eq!(run(project, &mut program), "Duplicate\nDuplicate\n");
 }
 
+/// A package has none of the repository's other files, so its README must not link to them.
+fn check_packaged_readme(package: &Path, name: &str) {
+    let readme = fs::read_to_string(package.join("README.md")).unwrap();
+    assert!(readme.starts_with(&format!("# {name}\n")), "{readme}");
+    for event in Parser::new(&readme) {
+        if let Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) = event {
+            assert!(dest_url.starts_with("https://"), "{name} links to {dest_url}");
+        }
+    }
+}
+
+#[test]
+fn the_crates_readme_shows_the_same_program() {
+    assert_eq!(code_blocks(include_str!("../../idempotent-runtime/README.md"), "rust"), code_blocks(README, "rust"));
+}
+
 #[test]
 fn the_program_runs_from_a_git_url() {
     // A snapshot includes uncommitted changes. Its path is fixed because cargo caches a clone for each URL.
@@ -75,6 +93,7 @@ fn the_program_runs_from_the_packaged_crates() {
     let version = workspace.lines().find_map(|line| line.strip_prefix("version = ")).unwrap().trim_matches('"');
     let patches = CRATES.map(|name| {
         run(directory.path(), Command::new("tar").arg("-xzf").arg(format!("package/{name}-{version}.crate")));
+        check_packaged_readme(&directory.path().join(format!("{name}-{version}")), name);
         format!("{name} = {{ path = '{}/{name}-{version}' }}\n", directory.path().display())
     });
     let patch = format!("[patch.crates-io]\n{}", patches.concat());

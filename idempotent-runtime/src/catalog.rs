@@ -1,6 +1,6 @@
 //! The list of a program's handlers, collected at link time.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -138,6 +138,16 @@ pub(crate) fn collision(consumer: &'static str) -> Option<Error> {
     });
     let locations = COLLISIONS.get(consumer)?;
     Some(Error::ConsumerCollision { consumer, handlers: locations.join("; ") })
+}
+
+/// Logs each consumer name that more than one handler uses. Otherwise only a delivery would reveal it.
+pub(crate) fn log_collisions() {
+    let consumers: BTreeSet<_> = IDEMPOTENT_RUNTIME_CATALOG.iter().map(|entry| entry.handler.consumer).collect();
+    for consumer in consumers {
+        if let Some(error) = collision(consumer) {
+            tracing::error!(consumer, "{error}. Until then, their deliveries fail");
+        }
+    }
 }
 
 /// Lists every `#[idempotent]` handler in the program with its options, as a Markdown table.

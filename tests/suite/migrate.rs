@@ -1,11 +1,13 @@
 //! `migrate` at startup. Upgrades, schemas and foreign tables are tested in `tests/compat`.
 
-use idempotent_runtime::{Error, Outcome, migrate};
+use idempotent_runtime::{Error, Outcome, idempotent, migrate};
+use sqlx::Transaction;
 use sqlx::pool::PoolOptions;
 use tokio::task::JoinSet;
 
 use crate::Db;
-use crate::suite::harness::{World, beginning_with, deliver_to};
+use crate::suite::harness::{World, beginning_with, deliver_to, record};
+use crate::suite::log;
 
 #[tokio::test]
 async fn sixteen_instances_migrate_at_once() {
@@ -72,4 +74,41 @@ async fn current_tables_are_checked_without_waiting_for_deliveries() {
     let world = World::new().await;
     let outcome = deliver_to(&world.pool, "m", async |_| migrate(&world.pool).await).await;
     assert_eq!(outcome.unwrap(), Outcome::Processed(()));
+}
+
+struct Orders;
+struct Refunds;
+
+impl Orders {
+    #[idempotent(key = "{id}")]
+    async fn create_entry(tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<()> {
+        record(tx, id).await
+    }
+
+    #[idempotent(key = "{id}")]
+    async fn cancel_entry(tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<()> {
+        record(tx, id).await
+    }
+}
+
+impl Refunds {
+    #[idempotent(key = "{id}")]
+    async fn create_entry(tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<()> {
+        record(tx, id).await
+    }
+}
+
+#[tokio::test]
+async fn handlers_that_share_a_name_are_logged_before_any_delivery() {
+    log::start();
+    let world = World::new().await;
+    let log = log::text();
+    assert!(log::has_line(&["ERROR", "Orders::create_entry", "Refunds::create_entry", "`consumer = "]), "{log}");
+    assert_eq!(log.lines().filter(|line| line.contains("tests.create_entry")).count(), 1, "{log}");
+    assert!(!log.contains("cancel_entry"), "{log}");
+
+    for result in [Orders::create_entry(&world.pool, "m").await, Refunds::create_entry(&world.pool, "m").await] {
+        assert!(log.contains(&Error::find(&result.unwrap_err()).unwrap().to_string()), "{log}");
+    }
+    assert!(Orders::cancel_entry(&world.pool, "m").await.unwrap().is_processed());
 }

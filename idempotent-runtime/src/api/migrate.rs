@@ -6,6 +6,7 @@ use sqlx::Pool;
 use tokio::time::{Instant, sleep};
 
 use super::renames::warn_about_renames;
+use crate::catalog::log_collisions;
 use crate::database::Database;
 use crate::store::guard::{ConnectionGuard, read};
 use crate::store::interface::Server;
@@ -27,6 +28,12 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 ///
 /// It does not touch `_sqlx_migrations`. To manage the tables with your own migrations, copy the SQL files from the
 /// crate's `migrations` folder, as the [guide](crate::guide)'s page on upgrading describes.
+///
+/// # Handlers with the same name
+///
+/// If two handlers in the program have one consumer name, as `Orders::create` and `Refunds::create` do by default, their
+/// deliveries fail with [`Error::ConsumerCollision`](crate::Error::ConsumerCollision). `migrate` logs that error at
+/// startup. It still succeeds, so that the program's other handlers can run.
 ///
 /// # Renamed handlers
 ///
@@ -100,6 +107,7 @@ pub async fn migrate_in(pool: &sqlx::PgPool, schema: &str) -> sqlx::Result<()> {
 }
 
 async fn migrate_with_retries<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) -> sqlx::Result<()> {
+    log_collisions();
     let start = Instant::now();
     loop {
         match try_migrate(pool, schema).await {

@@ -153,7 +153,10 @@ pub(crate) fn log_collisions() {
 /// Lists every `#[idempotent]` handler in the program with its options, as a Markdown table.
 ///
 /// Renaming a handler or changing its key makes old messages run again. A snapshot test of the catalog catches such a
-/// change. In an integration test, add `use my_service as _;` so that the service's handlers are linked.
+/// change. It shows the attributes and not the types of their fields, so also keep a snapshot of `testing::stored`.
+///
+/// In an integration test, add `use my_service as _;` so that the service's handlers are linked. Without it, the catalog
+/// can be empty.
 ///
 /// ```
 /// # use idempotent_runtime::catalog;

@@ -31,7 +31,9 @@ pub enum Error {
         consumer: &'static str,
     },
     /// The message is older than the retention and has no claim. It may have been processed and its claim purged.
-    #[error("the message{} is older than the retention of `{consumer}` and may already have been processed; check for its effect before running it again", at_index(*index))]
+    ///
+    /// Raising the retention does not bring purged claims back. It only removes this protection from their messages.
+    #[error("the message{} is older than the retention of `{consumer}` and may already have been processed; check for its effect, and apply it manually if there is none. Do not raise `retention` to let it through: every purged message of that age could then run a second time", at_index(*index))]
     Expired {
         /// The handler's consumer name.
         consumer: &'static str,

@@ -29,5 +29,6 @@ mod replay;
 mod sequence;
 mod spans;
 mod testing_check;
+mod testing_stored;
 pub(crate) mod transient;
 pub(crate) mod wait;

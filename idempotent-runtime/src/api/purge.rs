@@ -8,6 +8,7 @@ use tokio::time::sleep;
 use crate::database::Database;
 use crate::store::errors::{ErrorClass, map_table_error};
 use crate::store::guard::ConnectionGuard;
+use crate::store::purge::PurgeCursor;
 use crate::store::schema::tables::Tables;
 use crate::store::timeout::with_timeout;
 
@@ -16,7 +17,12 @@ const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Deletes the claims whose retention has passed by the database's clock, and returns their number.
 ///
-/// It deletes in short batches, so deliveries continue meanwhile. Any number of instances may purge at once.
+/// It deletes in short batches, so deliveries continue meanwhile. Any number of instances may purge at once. A claim
+/// that another transaction has locked is left for the next call.
+///
+/// On a server, a batch has 500 claims, and continues where the last one ended. A dump or a long report keeps deleted
+/// claims in the index, but does not make the purge read them again and again. Among claims that share one expiry, as
+/// imported ones may, that takes larger batches: they double in size, up to 128,000.
 ///
 /// # Errors
 ///
@@ -33,9 +39,10 @@ pub async fn purge<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<u64> {
     tables.claims.require_current()?;
 
     let mut purged = 0;
+    let mut cursor = PurgeCursor::new();
     loop {
         let start = Instant::now();
-        match delete_batch(guard).await {
+        match delete_batch(guard, &mut cursor).await {
             Ok(0) => return Ok(purged),
             Ok(deleted) => purged += deleted,
             // Another node of a cluster has purged the same claims.
@@ -48,8 +55,8 @@ pub async fn purge<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<u64> {
     }
 }
 
-async fn delete_batch<DB: Database>(mut guard: ConnectionGuard<DB>) -> sqlx::Result<u64> {
-    let deleted = with_timeout(DB::purge_batch(guard.connection())).await?;
+async fn delete_batch<DB: Database>(mut guard: ConnectionGuard<DB>, cursor: &mut PurgeCursor) -> sqlx::Result<u64> {
+    let deleted = with_timeout(DB::purge_batch(guard.connection(), cursor)).await?;
     guard.release();
     Ok(deleted)
 }

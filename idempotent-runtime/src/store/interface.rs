@@ -5,6 +5,7 @@ use std::time::Duration;
 use sqlx::Transaction;
 
 use super::errors::ErrorCodes;
+use super::purge::PurgeCursor;
 use super::request::RawValue;
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
@@ -188,8 +189,8 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
         position: PrimaryKey<'_>,
     ) -> impl Reply<Option<StoredPosition>>;
 
-    /// Deletes a limited number of expired claims in a transaction of its own, and returns that number.
-    fn purge_batch(connection: &mut Self::Connection) -> impl Reply<u64>;
+    /// Deletes the next batch of expired claims in a transaction of its own, moves the cursor, and returns their number.
+    fn purge_batch(connection: &mut Self::Connection, cursor: &mut PurgeCursor) -> impl Reply<u64>;
 
     /// Reads the database's clock, in microseconds since 1970.
     fn now(connection: &mut Self::Connection) -> impl Reply<i64>;

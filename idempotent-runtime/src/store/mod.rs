@@ -8,6 +8,7 @@ pub(crate) mod interface;
 mod mysql;
 #[cfg(feature = "postgres")]
 mod postgres;
+pub(crate) mod purge;
 pub(crate) mod request;
 pub(crate) mod rows;
 pub(crate) mod schema;

@@ -19,7 +19,8 @@ use sqlx::{
 use self::lock_wait::{RESTORE_SESSION, fetch_bounded};
 use super::errors::ErrorCodes as _;
 use super::interface::{BeginOptions, Condition, Inserted, LockWait, Owner, Savepoint, Scope, Server, Store};
-use super::request::{RawValue, execute_checked, fetch_last_value, raw_values, to_text};
+use super::purge::{PurgeCursor, read_batch};
+use super::request::{RawValue, execute_checked, fetch_last_value, fetch_text, raw_values, to_text};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
 
@@ -206,9 +207,8 @@ impl Store for MySql {
         Ok(query.fetch_optional(connection).await?.map(StoredPosition::new))
     }
 
-    async fn purge_batch(connection: &mut MySqlConnection) -> sqlx::Result<u64> {
-        let sql = sql::purge(Self::identify(connection).await?);
-        Ok(connection.execute(AssertSqlSafe(sql)).await?.rows_affected())
+    async fn purge_batch(connection: &mut MySqlConnection, cursor: &mut PurgeCursor) -> sqlx::Result<u64> {
+        read_batch(&fetch_text::<Self>(connection, &sql::purge(cursor)).await?, cursor)
     }
 
     async fn now(connection: &mut MySqlConnection) -> sqlx::Result<i64> {

@@ -8,7 +8,8 @@ use std::time::Duration;
 use super::lock_wait::{RESTORE_SESSION, limit_session};
 use crate::key::to_hex;
 use crate::options::Isolation;
-use crate::store::interface::{BeginOptions, Server};
+use crate::store::interface::BeginOptions;
+use crate::store::purge::PurgeCursor;
 use crate::store::rows::{NewClaim, NewPosition, PrimaryKey, Table};
 use crate::store::token::FORMAT_1_TOKEN;
 use crate::store::upsert::{OnConflict, precedes};
@@ -31,23 +32,31 @@ pub(super) const FETCH_POSITION: &str = "
     SELECT consumer, sender, entity, number, token FROM processed_messages_positions
     WHERE consumer = CONVERT(? USING ascii) AND sender = CONVERT(? USING ascii) AND entity = CONVERT(? USING ascii)";
 
+/// Begins a multi-table `DELETE`, which `sql_safe_updates` can reject even if it finds its rows by primary key. Only
+/// MariaDB runs the first comment, and only MySQL obeys the second.
+const DELETE: &str = "/*M! SET STATEMENT sql_safe_updates = 0 FOR */ DELETE /*+ SET_VAR(sql_safe_updates = 0) */";
+
 /// Under `READ COMMITTED` this locks the rows that it deletes, and no gap that a new claim could fall into.
-pub(super) fn purge(server: Server) -> String {
-    let delete = match server {
-        Server::MariaDb => "SET STATEMENT sql_safe_updates = 0 FOR DELETE",
-        _ => "DELETE /*+ SET_VAR(sql_safe_updates = 0) */",
-    };
+///
+/// The first `SELECT` finds where the batch ends. It counts locked claims too, so the `DELETE` gets at least as far.
+pub(super) fn purge(cursor: &PurgeCursor) -> String {
+    let from_start = cursor.start.as_deref().map(|start| format!("AND expires_at >= {}", literal(start)));
+    let batch = format!(
+        "FROM processed_messages FORCE INDEX (expires_at)
+        WHERE expires_at < UTC_TIMESTAMP(6) {}
+        ORDER BY expires_at LIMIT {}",
+        from_start.unwrap_or_default(),
+        cursor.limit
+    );
     format!(
         "ROLLBACK;
         SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
         START TRANSACTION;
-        {delete} claim FROM (
-            SELECT consumer, sender, `key` FROM processed_messages FORCE INDEX (expires_at)
-            WHERE expires_at < UTC_TIMESTAMP(6)
-            ORDER BY expires_at LIMIT 500
-            FOR UPDATE SKIP LOCKED
-        ) AS expired STRAIGHT_JOIN processed_messages AS claim FORCE INDEX (PRIMARY)
+        SELECT max(expires_at) FROM (SELECT expires_at {batch}) AS batch;
+        {DELETE} claim FROM (SELECT consumer, sender, `key` {batch} FOR UPDATE SKIP LOCKED) AS expired
+            STRAIGHT_JOIN processed_messages AS claim FORCE INDEX (PRIMARY)
             ON claim.consumer = expired.consumer AND claim.sender = expired.sender AND claim.`key` = expired.`key`;
+        SELECT ROW_COUNT();
         COMMIT"
     )
 }
@@ -111,7 +120,7 @@ pub(super) fn fetch_latest_claims(claims: &[PrimaryKey<'_>], value_column: &str)
 /// Deletes rows by primary key. Only the multi-table form takes an index hint, and a scan would lock every row.
 pub(super) fn delete(Table { name, name_column }: Table, keys: &[PrimaryKey<'_>]) -> String {
     let keys = key_list(keys);
-    format!("DELETE {name} FROM {name} FORCE INDEX (PRIMARY) WHERE (consumer, sender, `{name_column}`) IN ({keys})")
+    format!("{DELETE} {name} FROM {name} FORCE INDEX (PRIMARY) WHERE (consumer, sender, `{name_column}`) IN ({keys})")
 }
 
 pub(super) fn upsert_positions(positions: &[NewPosition<'_>], on_conflict: OnConflict) -> String {

@@ -17,18 +17,6 @@ pub(super) const VERSION: &str = "SELECT current_setting('citus.version', true)"
 /// What a statement may spend on its own work, since `statement_timeout` covers more than waiting.
 const WORK_TIME: Duration = Duration::from_secs(1);
 
-/// Citus cannot lock rows across shards. The expiry is checked twice instead, in case another purge deleted a row and
-/// its key was claimed again.
-pub(super) const PURGE: &str = "
-    BEGIN ISOLATION LEVEL READ COMMITTED;
-    DELETE FROM processed_messages
-    WHERE expires_at < statement_timestamp() AND (key, consumer, sender) IN (
-        SELECT key, consumer, sender FROM processed_messages
-        WHERE expires_at < statement_timestamp()
-        ORDER BY expires_at LIMIT 500
-    );
-    COMMIT";
-
 /// Reads the result of [`VERSION`].
 pub(super) fn server(version: &str) -> Server {
     if version.is_empty() { Server::Standard } else { Server::Citus }

@@ -9,16 +9,18 @@ mod citus;
 mod errors;
 mod lock_wait;
 mod nested;
+mod purge;
 mod schema;
 mod sql;
 mod values;
 
-use sqlx::{AssertSqlSafe, Connection as _, Executor as _, FromRow, PgConnection, PgTransaction, Postgres, Row as _};
+use sqlx::{AssertSqlSafe, Connection as _, FromRow, PgConnection, PgTransaction, Postgres, Row as _};
 
 use self::bind::{bind_claim, bind_claims, bind_key, bind_positions, query_by_keys};
 use self::lock_wait::{bounded_query, fetch_bounded};
 use super::errors::{ErrorClass, ErrorCodes as _};
 use super::interface::{BeginOptions, Condition, Inserted, LockWait, Owner, Savepoint, Scope, Server, Store};
+use super::purge::PurgeCursor;
 use super::request::{RawValue, execute_checked, fetch_last_value, raw_values};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
@@ -147,9 +149,11 @@ impl Store for Postgres {
         row.map(|row| FromRow::from_row(&row).map(StoredPosition::new)).transpose()
     }
 
-    async fn purge_batch(connection: &mut PgConnection) -> sqlx::Result<u64> {
-        let sql = if Self::identify(connection).await? == Server::Citus { citus::PURGE } else { sql::PURGE };
-        Ok(connection.execute(sql).await?.rows_affected())
+    async fn purge_batch(connection: &mut PgConnection, cursor: &mut PurgeCursor) -> sqlx::Result<u64> {
+        match Self::identify(connection).await? {
+            Server::Citus => purge::delete_batch_on_citus(connection, cursor).await,
+            _ => purge::delete_batch(connection, cursor).await,
+        }
     }
 
     async fn now(connection: &mut PgConnection) -> sqlx::Result<i64> {

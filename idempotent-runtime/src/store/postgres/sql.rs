@@ -53,20 +53,6 @@ pub(super) const FETCH_POSITION: &str = "
     SELECT consumer, sender, entity, number, token FROM processed_messages_positions
     WHERE consumer = $1 AND sender = $2 AND entity = $3";
 
-/// Uses `READ COMMITTED` whatever the default is, so that concurrent purges do not conflict. Deleting by `ctid` saves an
-/// index lookup for each row, and `tableoid` tells partitions apart.
-pub(super) const PURGE: &str = "
-    BEGIN ISOLATION LEVEL READ COMMITTED;
-    WITH expired AS MATERIALIZED (
-        SELECT tableoid AS table_id, ctid AS row_id FROM processed_messages
-        WHERE expires_at < statement_timestamp()
-        ORDER BY expires_at LIMIT 500
-        FOR UPDATE SKIP LOCKED
-    )
-    DELETE FROM processed_messages
-    WHERE ctid = ANY (ARRAY(SELECT row_id FROM expired)) AND (tableoid, ctid) IN (SELECT table_id, row_id FROM expired);
-    COMMIT";
-
 pub(super) fn delete(Table { name, name_column }: Table) -> String {
     format!(
         "DELETE FROM {name}

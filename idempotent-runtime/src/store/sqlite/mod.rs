@@ -17,6 +17,7 @@ use sqlx::{
 use self::errors::{SQLITE_ERROR, primary_code};
 use self::sql::cacheable_chunks;
 use super::interface::{BeginOptions, Condition, Inserted, LockWait, Owner, Savepoint, Scope, Server, Store};
+use super::purge::PurgeCursor;
 use super::request::{RawValue, execute_checked, raw_values};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
@@ -166,7 +167,8 @@ impl Store for Sqlite {
         Ok(query.fetch_optional(connection).await?.map(StoredPosition::new))
     }
 
-    async fn purge_batch(connection: &mut SqliteConnection) -> sqlx::Result<u64> {
+    /// Needs no cursor: a deleted claim leaves the index at once, and a reader keeps its own version of the page.
+    async fn purge_batch(connection: &mut SqliteConnection, _cursor: &mut PurgeCursor) -> sqlx::Result<u64> {
         Ok(sqlx::raw_sql(sql::PURGE).execute(connection).await?.rows_affected())
     }
 

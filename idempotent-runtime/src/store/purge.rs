@@ -1,0 +1,46 @@
+//! Where the next batch of a purge starts, and how large it is.
+//!
+//! While a dump or a report holds a snapshot, PostgreSQL and InnoDB keep deleted claims in the index on `expires_at`. A
+//! batch that started at the head of the index would step over all the claims that earlier batches deleted, so each
+//! starts at the last expiry that the one before it reached.
+//!
+//! That does not help among claims with the same expiry, such as those of an import, because the index cannot be
+//! entered in the middle of them. There each batch is twice as large as the last, which keeps the total work linear.
+
+const NORMAL_BATCH: u32 = 500;
+
+/// Keeps a batch well within the reply timeout. Claims with one expiry are indexed in the order of the table, so
+/// deleting them takes little I/O.
+const LARGEST_BATCH: u32 = 128_000;
+
+/// The progress of one purge.
+pub(crate) struct PurgeCursor {
+    /// The earliest expiry that the next batch looks at, as the database wrote it. `None` is the head of the index.
+    pub(super) start: Option<String>,
+    /// The most claims that the next batch deletes.
+    pub(super) limit: u32,
+}
+
+impl PurgeCursor {
+    pub(crate) fn new() -> Self {
+        Self { start: None, limit: NORMAL_BATCH }
+    }
+
+    /// Records the last expiry of a batch that has committed. It is empty if the batch found no claim.
+    pub(super) fn advance(&mut self, last_expiry: &str) {
+        if self.start.as_deref() == Some(last_expiry) {
+            self.limit = (self.limit * 2).min(LARGEST_BATCH);
+        } else if !last_expiry.is_empty() {
+            *self = Self { start: Some(last_expiry.to_owned()), limit: NORMAL_BATCH };
+        }
+    }
+}
+
+/// Reads the reply to a batch that selects its last expiry, and then the number of claims that it deleted.
+pub(super) fn read_batch(rows: &[Vec<String>], cursor: &mut PurgeCursor) -> sqlx::Result<u64> {
+    let unexpected = || sqlx::Error::Protocol("unexpected reply to a batch of `purge`".to_owned());
+    let [last_expiry, deleted] = &rows.concat()[..] else { return Err(unexpected()) };
+    let deleted = deleted.parse().map_err(|_| unexpected())?;
+    cursor.advance(last_expiry);
+    Ok(deleted)
+}

@@ -4,6 +4,12 @@ use std::error::Error as StdError;
 
 use sqlx::error::{DatabaseError, ErrorKind};
 
+/// The largest replay value, in bytes of the JSON that its type produces.
+pub(crate) const MAX_VALUE_SIZE: usize = 1 << 20;
+
+/// The most levels of arrays and objects in a replay value. `serde_json` refuses to read more.
+pub(crate) const MAX_VALUE_DEPTH: usize = 127;
+
 /// An error raised by this library.
 ///
 /// It reaches the caller inside [`sqlx::Error::Database`], so a handler's error type needs only `From<sqlx::Error>`. Use
@@ -154,10 +160,11 @@ pub enum Error {
         /// The handler's consumer name.
         consumer: &'static str,
     },
-    /// The handler's value is too large to store for `replay`. Its writes were rolled back.
-    #[error("the value to replay is {bytes} bytes of JSON, and the limit is 1 MiB; return less data, or an id for it")]
+    /// The handler's value cannot be stored for `replay`, because its JSON is longer than 1 MiB, or has more than 127
+    /// levels of nested arrays and objects. The handler's writes were rolled back.
+    #[error("the value to replay {}", describe_large_value(*bytes))]
     ValueTooLarge {
-        /// The size of the value as JSON.
+        /// The size of the value as JSON. If it is nested too deeply, only the part before that point is counted.
         bytes: usize,
     },
     /// With [`consecutive_from`](crate::Claim::consecutive_from), an earlier number of the entity has not been applied yet.
@@ -188,6 +195,17 @@ pub enum Error {
 
 fn at_index(index: Option<usize>) -> String {
     index.map_or_else(String::new, |index| format!(" at index {index}"))
+}
+
+fn describe_large_value(bytes: usize) -> String {
+    if bytes > MAX_VALUE_SIZE {
+        format!("is {bytes} bytes of JSON, and the limit is 1 MiB; return less data, or an id for it")
+    } else {
+        format!(
+            "is nested too deeply: the limit is {MAX_VALUE_DEPTH} levels of JSON arrays and objects; return a flatter \
+             value, or its JSON as a string"
+        )
+    }
 }
 
 fn describe_not_migrated(cause: &sqlx::Error) -> String {

@@ -1,33 +1,39 @@
 //! Stores what a handler returns, so that duplicates get the same answer.
 
-use std::fmt::Write as _;
+mod json;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sqlx::{Pool, Transaction};
 
+use self::json::{decode, encode};
 use super::batch::process_batch;
 use super::call::{Call, Codec};
 use super::process::process;
 use super::report::report_single;
 use crate::claim::Claim;
 use crate::database::Database;
-use crate::error::Error;
 use crate::outcome::Outcome;
-
-/// The largest value that is stored, in bytes of JSON.
-const MAX_VALUE_SIZE: usize = 1 << 20;
 
 /// Works like [`deliver`](crate::deliver), and stores the handler's value. Duplicates get it as [`Outcome::Replayed`].
 ///
 /// This is the equivalent of `#[idempotent(replay)]`. Errors are never stored. If the message was processed
 /// without `replay`, or its value no longer deserializes as `T`, a duplicate gets [`Outcome::Duplicate`].
 ///
-/// The value is stored as JSON, which has no infinite numbers. Inside an `Option`, they are replayed as `None`.
+/// The value is stored as JSON, which has no infinite numbers. Inside an `Option`, they are replayed as `None`. The
+/// library never puts a value into a log or an error, so it leaves out serde's messages, which quote values.
+///
+/// # Limits
+///
+/// A value may have 1 MiB of JSON, as `serde_json::to_string` writes it, and 127 levels of nested arrays and objects.
+/// Text that is not ASCII is stored with escapes, so a row can hold up to 3 MiB. On MySQL and MariaDB,
+/// `max_allowed_packet` must be at least 4 MiB for that, as it is by default.
 ///
 /// # Errors
 ///
-/// Returns the same errors as [`deliver`](crate::deliver), and [`Error::ValueTooLarge`].
+/// Returns the same errors as [`deliver`](crate::deliver). A value that exceeds a limit fails with
+/// [`ValueTooLarge`](crate::Error::ValueTooLarge), and one that cannot be written or read back with
+/// [`sqlx::Error::Encode`]. In both cases the handler's writes are rolled back.
 pub async fn replay<DB, T, E, F>(pool: &Pool<DB>, claim: &Claim, handler: F) -> Result<Outcome<T>, E>
 where
     DB: Database,
@@ -43,7 +49,8 @@ where
 ///
 /// # Errors
 ///
-/// Returns the same errors as [`deliver_batch`](crate::deliver_batch). [`Error::ValueTooLarge`] fails only its message.
+/// Returns the same errors as [`deliver_batch`](crate::deliver_batch). A value that cannot be stored fails only
+/// its message.
 pub fn replay_batch<DB, I, T, E, F>(
     pool: &Pool<DB>,
     claims: I,
@@ -67,44 +74,4 @@ impl<'a, T: Serialize + DeserializeOwned, E> Call<'a, T, E> {
         delivery.replays = true;
         Self::new(delivery, Some(Codec { encode, decode }))
     }
-}
-
-fn encode<T: Serialize + DeserializeOwned>(value: &T) -> sqlx::Result<String> {
-    let json = serde_json::to_string(value).map_err(|error| sqlx::Error::Encode(error.into()))?;
-    let json = escape_non_ascii(&json);
-    if json.len() > MAX_VALUE_SIZE {
-        return Err(Error::ValueTooLarge { bytes: json.len() }.into());
-    }
-    // A value that cannot be read back, such as NaN, should fail now and not when a duplicate arrives.
-    from_json::<T>(&json).map_err(|error| sqlx::Error::Encode(error.into()))?;
-    Ok(json)
-}
-
-fn decode<T: DeserializeOwned>(claim: &Claim, json: &str) -> Option<T> {
-    match from_json(json) {
-        Ok(value) => Some(value),
-        Err(error) => {
-            tracing::warn!(claim.consumer, claim.key, error = error.to_string(), "the stored value has another type");
-            None
-        }
-    }
-}
-
-fn from_json<T: DeserializeOwned>(json: &str) -> serde_json::Result<T> {
-    // With `arbitrary_precision`, a float in a tagged enum or a flattened struct can be read only through a `Value`.
-    serde_json::from_str(json).or_else(|_| serde_json::from_value(serde_json::from_str(json)?))
-}
-
-/// Makes JSON independent of the connection's character set.
-fn escape_non_ascii(json: &str) -> String {
-    let mut escaped = String::with_capacity(json.len());
-    for unit in json.encode_utf16() {
-        if let Ok(ascii @ 0..128) = u8::try_from(unit) {
-            escaped.push(char::from(ascii));
-        } else {
-            // Writing to a `String` cannot fail.
-            let _ = write!(escaped, "\\u{unit:04x}");
-        }
-    }
-    escaped
 }

@@ -1,0 +1,123 @@
+//! Writes and reads the JSON of replay values.
+//!
+//! A value can hold secrets, and the errors of serde and of users' types quote the values that they reject. So no such
+//! error leaves this module; see [`describe`].
+
+use std::any::type_name;
+use std::fmt::Write as _;
+use std::io;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::ser::{CompactFormatter, Formatter};
+
+use crate::claim::Claim;
+use crate::error::{Error, MAX_VALUE_DEPTH, MAX_VALUE_SIZE};
+
+/// Returns the text to store for a value.
+pub(super) fn encode<T: Serialize + DeserializeOwned>(value: &T) -> sqlx::Result<String> {
+    let mut json = Vec::new();
+    let mut depth = 0;
+    let written = value.serialize(&mut serde_json::Serializer::with_formatter(&mut json, DepthLimit(&mut depth)));
+    if depth > MAX_VALUE_DEPTH || json.len() > MAX_VALUE_SIZE {
+        return Err(Error::ValueTooLarge { bytes: json.len() }.into());
+    }
+    written.map_err(|error| encode_error::<T>("cannot be written as JSON", &error))?;
+
+    let json = escape_non_ascii(&String::from_utf8_lossy(&json));
+    // A value that cannot be read back should fail now, and not when a duplicate arrives.
+    let problem = "cannot be read back from its own JSON, as happens with NaN or a field that is never serialized";
+    from_json::<T>(&json).map_err(|error| encode_error::<T>(problem, &error))?;
+    Ok(json)
+}
+
+/// Reads a stored value. Returns `None`, and logs a warning, if it does not have the type `T`.
+pub(super) fn decode<T: DeserializeOwned>(claim: &Claim, json: &str) -> Option<T> {
+    let warn = |error: &serde_json::Error| {
+        tracing::warn!(
+            claim.consumer,
+            claim.sender,
+            claim.key,
+            expected = type_name::<T>(),
+            error = describe(error),
+            "the stored value has another type"
+        );
+    };
+    from_json(json).inspect_err(warn).ok()
+}
+
+fn from_json<T: DeserializeOwned>(json: &str) -> serde_json::Result<T> {
+    serde_json::from_str(json).or_else(|error| {
+        // With `arbitrary_precision`, a float in a tagged enum or a flattened struct can be read only through a `Value`.
+        // If that fails too, the first error is the one that has a position.
+        serde_json::from_str(json).and_then(serde_json::from_value).map_err(|_| error)
+    })
+}
+
+/// `Disposition::of` tells this error from that of a bound value by the type of its source.
+fn encode_error<T>(problem: &str, error: &serde_json::Error) -> sqlx::Error {
+    let text = format!("the `{}` to replay {problem} ({})", type_name::<T>(), describe(error));
+    sqlx::Error::Encode(Box::new(<serde_json::Error as serde::ser::Error>::custom(text)))
+}
+
+/// Describes an error without any part of the value.
+fn describe(error: &serde_json::Error) -> String {
+    const WITHHELD: &str = "serde's message is left out, because it may quote the value";
+    if error.is_syntax() || error.is_eof() {
+        // These have fixed texts.
+        error.to_string()
+    } else if error.line() == 0 {
+        WITHHELD.to_owned()
+    } else {
+        format!("rejected at line {}, column {}; {WITHHELD}", error.line(), error.column())
+    }
+}
+
+/// Writes compact JSON, and counts the arrays and objects that are open.
+///
+/// It fails at the first level above [`MAX_VALUE_DEPTH`]. Checking the finished text would be too late, because
+/// serialization is recursive and could overflow the stack.
+struct DepthLimit<'a>(&'a mut usize);
+
+impl DepthLimit<'_> {
+    fn enter(&mut self) -> io::Result<()> {
+        *self.0 += 1;
+        if *self.0 > MAX_VALUE_DEPTH { Err(io::ErrorKind::InvalidData.into()) } else { Ok(()) }
+    }
+}
+
+impl Formatter for DepthLimit<'_> {
+    fn begin_array<W: io::Write + ?Sized>(&mut self, writer: &mut W) -> io::Result<()> {
+        self.enter()?;
+        CompactFormatter.begin_array(writer)
+    }
+
+    fn end_array<W: io::Write + ?Sized>(&mut self, writer: &mut W) -> io::Result<()> {
+        *self.0 -= 1;
+        CompactFormatter.end_array(writer)
+    }
+
+    fn begin_object<W: io::Write + ?Sized>(&mut self, writer: &mut W) -> io::Result<()> {
+        self.enter()?;
+        CompactFormatter.begin_object(writer)
+    }
+
+    fn end_object<W: io::Write + ?Sized>(&mut self, writer: &mut W) -> io::Result<()> {
+        *self.0 -= 1;
+        CompactFormatter.end_object(writer)
+    }
+}
+
+/// Makes JSON independent of the connection's character set. The result is at most three times as long.
+fn escape_non_ascii(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len());
+    for unit in json.encode_utf16() {
+        if let Ok(ascii @ 0..128) = u8::try_from(unit) {
+            escaped.push(char::from(ascii));
+        } else {
+            // Writing to a `String` cannot fail.
+            let _ = write!(escaped, "\\u{unit:04x}");
+        }
+    }
+    escaped
+}

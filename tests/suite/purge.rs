@@ -1,4 +1,4 @@
-//! Concurrent and cancelled purges.
+//! Concurrent and cancelled purges, and purges of many batches.
 
 use idempotent_runtime::{deliver_each, purge};
 use sqlx::pool::PoolOptions;
@@ -38,5 +38,22 @@ async fn a_cancelled_purge_leaves_the_pool_healthy() {
     }
     world.assert_pool_is_healthy("after dropped purges").await;
     purge(&world.pool).await.unwrap();
+    assert_eq!(world.claims().await, 1);
+}
+
+/// The groups of claims with one expiry are smaller than a batch, as large, and larger.
+#[tokio::test]
+async fn one_purge_deletes_claims_that_share_expiries() {
+    let world = World::new().await;
+    assert!(world.deliver("kept").await.unwrap().is_processed());
+    let mut total = 0;
+    for (group, count) in [(1, 499), (2, 1), (3, 500), (4, 2300), (5, 2), (6, 501)] {
+        let messages = (0..count).map(|id| (claim(&id.to_string()).sender(group), ())).collect();
+        deliver_each(&world.pool, messages, async |tx, _| record(tx, "m").await).await.unwrap();
+        let expiry = format!("2001-01-01 00:00:00.00000{group}");
+        world.run(&format!("UPDATE processed_messages SET expires_at = '{expiry}' WHERE sender = '{group}'")).await;
+        total += count;
+    }
+    assert_eq!(purge(&world.pool).await.unwrap(), total);
     assert_eq!(world.claims().await, 1);
 }

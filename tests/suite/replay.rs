@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use idempotent_runtime::{Error, Outcome, idempotent, replay};
-use serde::Serialize;
+use idempotent_runtime::{Disposition, Error, Outcome, idempotent, replay, replay_batch};
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize, Serializer};
+use serde_json::{Value, json};
 use sqlx::Transaction;
 use sqlx::pool::PoolOptions;
 use tokio::task::JoinSet;
@@ -91,4 +92,90 @@ async fn missing_or_unreadable_value_returns_duplicate() {
     assert_eq!(returning(&world, "without", 1).await.unwrap(), Outcome::Duplicate);
     assert!(returning(&world, "another type", "text".to_owned()).await.unwrap().is_processed());
     assert_eq!(returning(&world, "another type", 1).await.unwrap(), Outcome::Duplicate);
+}
+
+/// Escaping makes each of these texts two or three times as long.
+#[tokio::test]
+async fn the_size_limit_counts_the_json_before_it_is_escaped() {
+    let world = World::new().await;
+    for letter in ["\u{44f}", "\u{65e5}", "\u{1f600}"] {
+        // With its quotes it is 1 MiB.
+        let length = (1 << 20) - 2;
+        let largest = letter.repeat(length / letter.len()) + &"a".repeat(length % letter.len());
+        assert!(returning(&world, letter, largest.clone()).await.unwrap().is_processed());
+        assert!(returning(&world, letter, String::new()).await.unwrap() == Outcome::Replayed(largest.clone()));
+
+        let error = returning(&world, "a byte more", largest + "a").await.unwrap_err();
+        assert!(matches!(Error::find(&error), Some(Error::ValueTooLarge { bytes: 1_048_577 })), "{error}");
+        assert!(error.to_string().contains("1048577 bytes of JSON, and the limit is 1 MiB"), "{error}");
+    }
+}
+
+/// This is the text that earlier releases store.
+#[tokio::test]
+async fn a_value_is_stored_as_ascii() {
+    let world = World::new().await;
+    returning(&world, "m", json!({"\u{44f}": ["\u{1f600}", 1]})).await.unwrap();
+    let stored: String =
+        sqlx::query_scalar("SELECT value FROM processed_messages").fetch_one(&world.pool).await.unwrap();
+    assert_eq!(stored, r#"{"\u044f":["\ud83d\ude00",1]}"#);
+}
+
+/// Ways to add one level of nesting.
+const WRAPPERS: [fn(Value) -> Value; 2] = [|inner| Value::Array(vec![inner]), |inner| Value::from_iter([("a", inner)])];
+
+fn nested(levels: usize, wrap: fn(Value) -> Value) -> Value {
+    (0..levels).fold(json!(0.5), |inner, _| wrap(inner))
+}
+
+#[track_caller]
+fn assert_is_too_deep(error: &sqlx::Error) {
+    assert!(matches!(Error::find(error), Some(Error::ValueTooLarge { .. })), "{error}");
+    assert!(error.to_string().contains("nested too deeply: the limit is 127 levels"), "{error}");
+    assert_eq!(Disposition::of(error), Disposition::DeadLetter);
+}
+
+#[tokio::test]
+async fn a_value_may_be_nested_127_levels_deep() {
+    for wrap in WRAPPERS {
+        let world = World::new().await;
+        assert_is_too_deep(&returning(&world, "m", nested(128, wrap)).await.unwrap_err());
+        assert_eq!((world.effects().await, world.claims().await), (0, 0));
+
+        // Neither siblings nor brackets in text add up.
+        let deepest = json!([nested(126, wrap), nested(126, wrap), "[{".repeat(200)]);
+        assert!(returning(&world, "m", deepest.clone()).await.unwrap().is_processed());
+        assert_eq!(returning(&world, "m", Value::Null).await.unwrap(), Outcome::Replayed(deepest));
+    }
+}
+
+#[tokio::test]
+async fn a_value_that_is_too_deep_fails_only_its_message() {
+    let world = World::new().await;
+    let claims = ["a", "b", "c"].map(|key| Ok(claim(key)));
+    let handler = async |tx: &mut Transaction<'_, Db>, index: usize| {
+        record(tx, "m").await.map(|()| nested([1, 128, 127][index], WRAPPERS[0]))
+    };
+    let results = replay_batch(&world.pool, claims, handler).await.unwrap();
+    let [Ok(Outcome::Processed(_)), Err(error), Ok(Outcome::Processed(_))] = &results[..] else {
+        panic!("{results:?}")
+    };
+    assert_is_too_deep(error);
+    assert_eq!(world.effects().await, 2);
+}
+
+/// Serializes as an array that contains itself, as a cycle of `Arc`s would.
+#[derive(Debug, Deserialize)]
+struct Endless;
+
+impl Serialize for Endless {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq([self])
+    }
+}
+
+#[tokio::test]
+async fn endless_nesting_does_not_overflow_the_stack() {
+    let world = World::new().await;
+    assert_is_too_deep(&returning(&world, "m", Endless).await.unwrap_err());
 }

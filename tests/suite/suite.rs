@@ -26,6 +26,7 @@ mod pool_health;
 mod processed_is_committed;
 mod purge;
 mod replay;
+mod secrets;
 mod sequence;
 mod spans;
 mod testing_check;

@@ -1,6 +1,6 @@
 //! The number and size of a batch's statements.
 
-use idempotent_runtime::{Claim, Outcome, deliver_each};
+use idempotent_runtime::{Claim, Outcome, deliver_each, replay_batch};
 use servers::Server;
 use sqlx::pool::PoolOptions;
 use sqlx::{Executor as _, MySqlPool, Row as _};
@@ -36,4 +36,19 @@ async fn large_batch_fits_in_max_allowed_packet() {
     };
     assert_eq!(messages().await, vec![Outcome::Processed(()); 3000]);
     assert_eq!(messages().await, vec![Outcome::Duplicate; 3000]);
+}
+
+#[tokio::test]
+async fn the_largest_replay_values_fit_in_a_packet_of_4_mib() {
+    let server = Server::own_mariadb_with("--max-allowed-packet=4M").await;
+    let database = server.database().await;
+    let pool = MySqlPool::connect(database.url()).await.unwrap();
+    idempotent_runtime::migrate(&pool).await.unwrap();
+    // This is 1 MiB of JSON, and 3 MiB once it is escaped.
+    let largest = "\u{44f}".repeat((1 << 19) - 1);
+    for expected in [Outcome::Processed(largest.clone()), Outcome::Replayed(largest.clone())] {
+        let claims = ["a", "b"].map(|key| Ok(claim(key)));
+        let results = replay_batch(&pool, claims, async |_, _| Ok::<_, sqlx::Error>(largest.clone())).await.unwrap();
+        assert_eq!(results.into_iter().map(|result| result.unwrap() == expected).collect::<Vec<_>>(), [true; 2]);
+    }
 }

@@ -4,4 +4,5 @@ mod batches;
 mod commit;
 mod durability;
 mod gap_locks;
+mod safe_updates;
 mod session_settings;

@@ -1,11 +1,14 @@
-//! Purges and deliveries do not block each other.
+//! Purges beside other transactions: deliveries, locks and snapshots.
 
 use std::time::Duration;
 
-use idempotent_runtime::{deliver, purge};
-use sqlx::{AssertSqlSafe, Executor as _};
+use idempotent_runtime::{deliver, migrate, purge};
+use servers::{Server, eventually};
+use sqlx::pool::PoolOptions;
+use sqlx::{AssertSqlSafe, Executor as _, Pool, Row as _};
 use tokio::time::timeout;
 
+use crate::Db;
 use crate::suite::harness::{World, claim, record};
 
 /// Creates ten expired claims, with gaps between their keys, and one live claim.
@@ -51,4 +54,93 @@ async fn purge_does_not_block_deliveries() {
     }
     assert!(!purging.is_finished(), "the deliveries waited for the purge");
     assert_eq!((&mut purging).await.unwrap().unwrap(), 10);
+}
+
+const IS_POSTGRES: bool = matches!(<Db as sqlx::Database>::NAME.as_bytes(), b"PostgreSQL");
+
+/// Inserts claims with the keys from 0 up. `seconds` is SQL that computes a claim's expiry from its number, `n`.
+async fn insert_expired(pool: &Pool<Db>, thousands: u32, seconds: &str) {
+    let range = |end: u32| (0..end).map(|n| format!("SELECT {n} AS n")).collect::<Vec<_>>().join(" UNION ALL ");
+    let numbers = format!(
+        "SELECT a.n * 1000 + b.n * 40 + c.n AS n FROM ({}) AS a, ({}) AS b, ({}) AS c",
+        range(thousands),
+        range(25),
+        range(40)
+    );
+    let offset =
+        if IS_POSTGRES { format!("({seconds}) * interval '1 second'") } else { format!("INTERVAL ({seconds}) SECOND") };
+    let insert = format!(
+        "INSERT INTO processed_messages (consumer, sender, {}, processed_at, expires_at, token)
+        SELECT 'tests', '', concat(n), '2001-01-01', TIMESTAMP '2001-01-01 00:00:00.000001' + {offset}, 0
+        FROM ({numbers}) AS numbers",
+        crate::KEY
+    );
+    pool.execute(AssertSqlSafe(insert)).await.unwrap();
+}
+
+#[tokio::test]
+async fn purge_skips_locked_claims_that_fill_several_batches() {
+    for seconds in ["n", "0"] {
+        let world = World::new().await;
+        insert_expired(&world.pool, 3, seconds).await;
+        let mut other = world.pool.begin().await.unwrap();
+        for key in 0..1100 {
+            let row = format!("consumer = 'tests' AND sender = '' AND {} = '{key}'", crate::KEY);
+            let hold = format!("SELECT token FROM processed_messages WHERE {row} FOR UPDATE");
+            other.fetch_one(AssertSqlSafe(hold)).await.unwrap();
+        }
+        assert_eq!(purge(&world.pool).await.unwrap(), 1900, "expiry {seconds}");
+        other.commit().await.unwrap();
+        assert_eq!(purge(&world.pool).await.unwrap(), 1100, "expiry {seconds}");
+    }
+}
+
+/// The server is private because InnoDB counts its reads for the whole server.
+#[tokio::test]
+async fn purge_is_linear_while_a_snapshot_is_held() {
+    let server = if IS_POSTGRES { Server::own_postgres().await } else { Server::own_mariadb().await };
+    // Held to the end, so that the server's own cleanup is not counted.
+    let mut snapshots = Vec::new();
+    // An expiry for each claim, one for all, and groups that are larger than a batch.
+    for seconds in ["n", "0", "floor(n / 1300)"] {
+        let mut reads = Vec::new();
+        for thousands in [4, 16] {
+            let database = server.database().await;
+            let pool = Pool::<Db>::connect(database.url()).await.unwrap();
+            migrate(&pool).await.unwrap();
+            insert_expired(&pool, thousands, seconds).await;
+
+            let begin = if IS_POSTGRES { "BEGIN ISOLATION LEVEL REPEATABLE READ" } else { "START TRANSACTION" };
+            let mut snapshot = pool.begin_with(begin).await.unwrap();
+            snapshot.execute("SELECT * FROM processed_messages_positions").await.unwrap();
+            snapshots.push(snapshot);
+            reads.push(count_reads_of_purge(&pool, database.url(), u64::from(thousands) * 1000).await);
+        }
+        // Four times the claims. Stepping over the deleted ones in every batch takes over ten times the reads.
+        assert!(reads[1] < 6 * reads[0], "expiry {seconds}: {reads:?}");
+    }
+}
+
+/// Purges all claims, and returns the rows and index entries that PostgreSQL read, or the pages that InnoDB did.
+async fn count_reads_of_purge(observer: &Pool<Db>, url: &str, claims: u64) -> i64 {
+    let number = async |sql: &'static str| {
+        let row = observer.fetch_one(sql).await.unwrap();
+        row.get::<String, _>(row.len() - 1).parse::<i64>().unwrap()
+    };
+    let reads = if IS_POSTGRES {
+        "SELECT ((SELECT sum(idx_tup_read) FROM pg_stat_user_indexes) + sum(seq_tup_read))::text FROM pg_stat_user_tables"
+    } else {
+        "SHOW GLOBAL STATUS LIKE 'Innodb_buffer_pool_read_requests'"
+    };
+    let before = number(reads).await;
+
+    let pool = PoolOptions::<Db>::new().max_connections(1).connect(url).await.unwrap();
+    assert_eq!(purge(&pool).await.unwrap(), claims);
+    // A PostgreSQL session reports its counts when it ends.
+    pool.close().await;
+    if IS_POSTGRES {
+        let deleted = "SELECT sum(n_tup_del)::text FROM pg_stat_user_tables";
+        eventually("the purge is counted", async || number(deleted).await.unsigned_abs() == claims).await;
+    }
+    number(reads).await - before
 }

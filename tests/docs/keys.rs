@@ -2,10 +2,10 @@
 
 use std::time::UNIX_EPOCH;
 
-use idempotent_runtime::{Claim, Error, Outcome, deliver};
+use idempotent_runtime::{Claim, Error, Outcome, Template, deliver, testing};
 use serde_json::json;
 
-use crate::fixture::{Fixture, recipes};
+use crate::fixture::{Fixture, page};
 
 include_page!("keys");
 
@@ -43,34 +43,6 @@ async fn events_with_and_without_an_account_each_have_one_effect() {
     assert_eq!(db.count("payments").await, 3);
 }
 
-#[idempotent(consumer = "reports.balances", key = "{offset}", sequence(entity = "{partition}", number = "offset"))]
-async fn project(tx: &mut PgTransaction<'_>, partition: i32, offset: i64, cents: i64) -> sqlx::Result<()> {
-    let add = "INSERT INTO accounts VALUES (1, $1) ON CONFLICT (id) DO UPDATE SET cents = accounts.cents + $1";
-    sqlx::query(add).bind(cents).execute(&mut **tx).await.map(drop)
-}
-
-#[tokio::test]
-async fn a_reset_rebuilds_one_projection_and_leaves_other_consumers_alone() {
-    let [reset] = recipes("keys");
-    let db = Fixture::new().await;
-    let other = Claim::new("reports.other", 0).unwrap().sequence(0, 0);
-    deliver(&db.app, &other, async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
-    let read_stream = async |cents| {
-        for offset in [0, 1, 1, 2] {
-            project(&db.app, 0, offset, cents).await.unwrap();
-        }
-    };
-    read_stream(1).await;
-    read_stream(100).await;
-    assert_eq!(db.count("accounts WHERE cents = 3").await, 1);
-
-    sqlx::raw_sql(sqlx::AssertSqlSafe(reset)).execute(&db.app).await.unwrap();
-    read_stream(100).await;
-    assert_eq!(db.count("accounts WHERE cents = 300").await, 1);
-    assert_eq!(db.count("processed_messages WHERE consumer = 'reports.other'").await, 1);
-    assert_eq!(db.count("processed_messages_positions WHERE consumer = 'reports.other'").await, 1);
-}
-
 #[idempotent(key = "{pair}")]
 async fn keyed_by_pair(_tx: &mut PgTransaction<'_>, pair: (&str, i32)) -> sqlx::Result<()> {
     Ok(())
@@ -86,4 +58,18 @@ async fn a_tuple_in_a_placeholder_is_escaped_twice() {
     let claim = Claim::new("direct", ("a b", 1)).unwrap();
     deliver(&db.app, &claim, async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
     assert_eq!(db.count("processed_messages WHERE key = 'a%20b:1'").await, 1);
+}
+
+#[tokio::test]
+async fn keys_are_stored_as_the_table_says() {
+    let db = Fixture::new().await;
+    for (claim, stored_form) in [
+        (Claim::new("text", "caf\u{e9} 1"), "caf%C3%A9%201"),
+        (Claim::new("punctuation", Template::new("order:{id}", &[&"a:b-c"]).unwrap()), "order:a%3Ab-c"),
+        (Claim::new("bytes", b"ab"), "6162"),
+    ] {
+        deliver(&db.app, &claim.unwrap(), async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
+        assert!(testing::stored(&db.app).await.unwrap().contains(&format!(" key={stored_form}\n")), "{stored_form}");
+        assert!(page("keys").contains(&format!("| `{stored_form}` |")), "{stored_form}");
+    }
 }

@@ -7,6 +7,10 @@ macro_rules! include_page {
     };
 }
 
+// The testing page refers to the reader's crate by this name.
+extern crate self as my_service;
+
+mod changing;
 mod errors;
 mod fixture;
 mod handlers;

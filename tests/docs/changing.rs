@@ -1,0 +1,278 @@
+//! The edits and recipes of the page on changing a deployed handler.
+//!
+//! A program cannot have two versions of one handler, so a `Claim` stands in for the version that is not on the page.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use idempotent_runtime::{
+    Claim, Database, Disposition, Error, Template, UnixMillis, deliver, migrate, purge, replay, testing,
+};
+use serde_json::json;
+use sqlx::{AssertSqlSafe, Executor, Pool};
+
+use crate::fixture::{Fixture, recipes};
+
+include_page!("changing");
+
+const PROCESSED: Outcome<()> = Outcome::Processed(());
+const DAY: u64 = 24 * 60 * 60;
+
+async fn run<DB: Database>(pool: &Pool<DB>, claim: Claim) -> sqlx::Result<Outcome<()>> {
+    deliver(pool, &claim, async |_| Ok(())).await
+}
+
+fn claim(consumer: &'static str, key: impl idempotent_runtime::KeyPart) -> Claim {
+    Claim::new(consumer, key).unwrap()
+}
+
+fn days_ago(days: u64) -> UnixSeconds {
+    let time = SystemTime::now() - Duration::from_secs(days * DAY);
+    UnixSeconds(time.duration_since(UNIX_EPOCH).unwrap().as_secs().cast_signed())
+}
+
+#[track_caller]
+fn assert_expired<T: std::fmt::Debug>(result: sqlx::Result<T>) {
+    let error = result.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::Expired { .. })), "{error}");
+    assert!(error.to_string().contains("Do not raise `retention`"), "{error}");
+}
+
+/// The page's SQL blocks.
+struct Recipes {
+    convert_numbers: String,
+    convert_entities: String,
+    extend_on_servers: String,
+    extend_on_sqlite: String,
+    reset: String,
+}
+
+impl Recipes {
+    fn read() -> Self {
+        let [convert_numbers, convert_entities, extend_on_servers, extend_on_sqlite, reset] = recipes("changing");
+        Self { convert_numbers, convert_entities, extend_on_servers, extend_on_sqlite, reset }
+    }
+}
+
+async fn execute<DB: Database>(pool: &Pool<DB>, sql: &str)
+where
+    for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
+{
+    pool.execute(AssertSqlSafe(sql)).await.expect(sql);
+}
+
+#[tokio::test]
+async fn the_table_says_what_happens_to_earlier_messages() {
+    let database = servers::Database::sqlite().await;
+    let pool = sqlx::SqlitePool::connect(database.url()).await.unwrap();
+    migrate(&pool).await.unwrap();
+    let message = || claim("shop", "42");
+    let template = |text| Template::new(text, &[&"42"]).unwrap();
+    let ordered = |entity: &str| Claim::in_sequence("shop", entity, 2000).unwrap();
+    let at = |time: UnixSeconds| Claim::in_sequence("shop", "a", time).unwrap();
+
+    for (edit, before, after, expected) in [
+        ("wait", message(), message().wait(Duration::ZERO), "duplicate"),
+        ("a field's name", claim("shop", template("{id}")), claim("shop", template("{event.key}")), "duplicate"),
+        ("the name", message(), claim("store", "42"), "processed"),
+        ("a type with the same text", message(), claim("shop", 42_u64), "duplicate"),
+        ("a type with other text", message(), claim("shop", b"42"), "processed"),
+        ("the key's template", message(), claim("shop", template("order:{id}")), "processed"),
+        ("a sender", message(), message().sender("stripe"), "processed"),
+        ("another timestamp", at(UnixSeconds(2)), Claim::in_sequence("shop", "a", UnixMillis(1999)).unwrap(), "stale"),
+        ("an older timestamp for an integer", ordered("a"), at(UnixSeconds(1000)), "processed"),
+        ("a newer integer for a timestamp", at(UnixSeconds(1000)), ordered("a"), "stale"),
+        ("the entity", ordered("a"), ordered("order-a"), "processed"),
+        ("adding a fingerprint", message(), message().fingerprint(1), "duplicate"),
+        ("removing a fingerprint", message().fingerprint(1), message(), "duplicate"),
+        ("a fingerprint's template", message().fingerprint(1), message().fingerprint((2, 3)), "duplicate"),
+        ("adding occurred_at", message(), message().occurred_at(days_ago(10)), "duplicate"),
+        ("a lower retention", message(), message().retention(Duration::ZERO), "duplicate"),
+    ] {
+        execute(&pool, "DELETE FROM processed_messages; DELETE FROM processed_messages_positions").await;
+        assert_eq!(run(&pool, before).await.unwrap(), PROCESSED, "{edit}");
+        assert_eq!(run(&pool, after).await.unwrap().as_str(), expected, "{edit}");
+        assert_eq!(purge(&pool).await.unwrap(), 0, "{edit}");
+    }
+    let with_replay = replay(&pool, &message(), async |_| Ok::<_, sqlx::Error>(1)).await;
+    assert_eq!(with_replay.unwrap(), Outcome::Duplicate);
+}
+
+#[tokio::test]
+async fn a_renamed_function_and_a_converted_field_find_their_claims() {
+    let db = Fixture::new().await;
+    run(&db.app, claim("billing.grant_credit", "evt_1")).await.unwrap();
+    assert_eq!(credit_account(&db.app, "evt_1", 500).await.unwrap(), Outcome::Duplicate);
+
+    run(&db.app, claim("billing.records", "evt_1")).await.unwrap();
+    let deliver = async |id: &[u8]| on_record(&db.app, &Record { id: id.to_vec(), cents: 500 }).await;
+    assert_eq!(deliver(b"evt_1").await.unwrap(), Outcome::Duplicate);
+    assert_eq!(deliver(b"evt_2").await.unwrap(), PROCESSED);
+    let error = deliver(b"\xff").await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+    assert_eq!(db.count("payments").await, 1);
+
+    run(&db.app, claim("unconverted", b"evt_1")).await.unwrap();
+    assert!(testing::stored(&db.app).await.unwrap().contains("consumer=unconverted key=6576745f31\n"));
+}
+
+#[tokio::test]
+async fn claiming_both_keys_lets_old_and_new_instances_run_together() {
+    let db = Fixture::new().await;
+    let event = |id: &str, version| OrderPaid { event_id: id.to_owned(), order: "7".to_owned(), version, cents: 500 };
+    let old_instance = async |id: &str| run(&db.app, claim("billing.orders", id)).await.unwrap();
+    let both_keys = async |id, version| order_paid(&db.app, &event(id, version)).await.unwrap();
+    let after_step_3 = async |version: i64| run(&db.app, claim("billing.orders-v2", ("7", version))).await.unwrap();
+
+    assert_eq!(old_instance("evt_1").await, PROCESSED);
+    assert_eq!(both_keys("evt_1", 1).await, Outcome::Processed(Outcome::Duplicate));
+    assert_eq!(both_keys("evt_2", 2).await, Outcome::Processed(PROCESSED));
+    assert_eq!(old_instance("evt_2").await, Outcome::Duplicate);
+    assert_eq!(both_keys("another id for version 2", 2).await, Outcome::Duplicate);
+    assert_eq!(db.count("payments").await, 1);
+
+    assert_eq!(after_step_3(2).await, Outcome::Duplicate);
+    assert_eq!(after_step_3(3).await, PROCESSED);
+}
+
+#[tokio::test]
+async fn an_integer_number_keeps_old_and_new_instances_in_one_order() {
+    let db = Fixture::new().await;
+    let start = days_ago(1).0;
+    let old_instance =
+        async |second: i64| run(&db.app, claim("shop.orders", second).sequence("7", start + second)).await.unwrap();
+    let new_instance = async |second: i64| {
+        let created = UnixSeconds(start + second);
+        let event = OrderChanged { id: second.to_string(), order: "7".to_owned(), created, status: "paid".to_owned() };
+        order_changed(&db.app, &event).await.unwrap()
+    };
+    assert_eq!(old_instance(2).await, PROCESSED);
+    assert_eq!(new_instance(1).await, Outcome::Stale);
+    assert_eq!(new_instance(3).await, PROCESSED);
+    assert_eq!(old_instance(4).await, PROCESSED);
+}
+
+#[tokio::test]
+async fn a_prefix_keeps_a_fingerprint_of_another_type_from_rejecting_retries() {
+    const BODY: &[u8] = br#"{"cents":500}"#;
+    let db = Fixture::new().await;
+    let old_instance = async |claim: Claim| replay(&db.app, &claim, async |_| Ok::<_, sqlx::Error>(-1)).await;
+    old_instance(claim("api.pay", "old").fingerprint(BODY)).await.unwrap();
+
+    let body = json!({"cents": 500});
+    let error = old_instance(claim("api.pay", "old").fingerprint(&body)).await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+    assert_eq!(pay(&db.app, "old", &body).await.unwrap(), Outcome::Replayed(-1));
+
+    assert_eq!(pay(&db.app, "new", &body).await.unwrap(), Outcome::Processed(1));
+    assert_eq!(old_instance(claim("api.pay", "new").fingerprint(BODY)).await.unwrap(), Outcome::Replayed(1));
+    let error = pay(&db.app, "new", &json!({"cents": 900})).await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+}
+
+#[tokio::test]
+async fn a_raised_retention_reruns_a_purged_event_unless_the_body_rejects_it() {
+    let db = Fixture::new().await;
+    let with_7_days = |id: &str, age| claim("billing.refunds", id).occurred_at(days_ago(age));
+    // The first event was processed ten days ago and purged, which leaves no row. The second still has its claim.
+    assert_expired(run(&db.app, with_7_days("purged", 10)).await);
+    assert_eq!(run(&db.app, with_7_days("kept", 6)).await.unwrap(), PROCESSED);
+
+    db.execute(&Recipes::read().extend_on_servers).await;
+    let deliver = async |id: &str, age| {
+        refund(&db.app, &Refund { id: id.to_owned(), created: days_ago(age), cents: 500 }, days_ago(7)).await
+    };
+    assert_eq!(Disposition::of(&deliver("purged", 10).await.unwrap_err()), Disposition::DeadLetter);
+    assert_eq!(deliver("new", 6).await.unwrap(), PROCESSED);
+    assert_expired(deliver("ancient", 31).await);
+
+    // Twenty days later.
+    db.execute("UPDATE processed_messages SET expires_at = expires_at - interval '20 days'").await;
+    assert_eq!(purge(&db.app).await.unwrap(), 0);
+    assert_eq!(deliver("kept", 26).await.unwrap(), Outcome::Duplicate);
+    assert_eq!(db.count("payments").await, 1);
+
+    let without_the_check = with_7_days("purged", 10).retention(Duration::from_secs(30 * DAY));
+    assert_eq!(run(&db.app, without_the_check).await.unwrap(), PROCESSED);
+}
+
+#[tokio::test]
+async fn the_sql_works_on_postgres() {
+    check_sql::<sqlx::Postgres>(servers::Database::postgres().await, &Recipes::read().extend_on_servers).await;
+}
+
+#[tokio::test]
+async fn the_sql_works_on_mariadb() {
+    check_sql::<sqlx::MySql>(servers::Database::mariadb().await, &Recipes::read().extend_on_servers).await;
+}
+
+#[tokio::test]
+async fn the_sql_works_on_sqlite() {
+    check_sql::<sqlx::Sqlite>(servers::Database::sqlite().await, &Recipes::read().extend_on_sqlite).await;
+}
+
+/// Runs each recipe beside another consumer, which it must leave alone.
+async fn check_sql<DB: Database>(database: servers::Database, extend: &str)
+where
+    for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
+{
+    let pool = Pool::<DB>::connect(database.url()).await.unwrap();
+    migrate(&pool).await.unwrap();
+    let recipes = Recipes::read();
+    for consumer in ["other", "shop.orders", "reports.balances"] {
+        run(&pool, claim(consumer, 1).sequence("7", 2000)).await.unwrap();
+    }
+
+    // As an upgrade from format 1 leaves it.
+    execute(&pool, "UPDATE processed_messages_positions SET token = -1").await;
+    execute(&pool, &recipes.convert_numbers).await;
+    execute(&pool, &recipes.convert_entities).await;
+    for (second, expected) in [(1999, Outcome::Stale), (2001, PROCESSED)] {
+        let entity = Template::new("order:{event.order}", &[&"7"]).unwrap();
+        let message = Claim::in_sequence("shop.orders", entity, UnixSeconds(second)).unwrap();
+        assert_eq!(run(&pool, message).await.unwrap(), expected);
+    }
+
+    for consumer in ["billing.refunds", "other"] {
+        run(&pool, claim(consumer, "due").retention(Duration::ZERO)).await.unwrap();
+    }
+    execute(&pool, extend).await;
+    servers::eventually("the other claim is purged", async || purge(&pool).await.unwrap() > 0).await;
+
+    execute(&pool, "CREATE TABLE accounts (id int)").await;
+    execute(&pool, &recipes.reset).await;
+    let expected = "\
+        claim consumer=billing.refunds key=due\n\
+        claim consumer=other key=1\n\
+        claim consumer=shop.orders key=1\n\
+        position consumer=other entity=7 number=2000\n\
+        position consumer=shop.orders entity=order:7 number=2001000000\n";
+    assert_eq!(testing::stored(&pool).await.unwrap(), expected);
+}
+
+#[idempotent(consumer = "reports.balances", key = "{offset}", sequence(entity = "{partition}", number = "offset"))]
+async fn project(tx: &mut PgTransaction<'_>, partition: i32, offset: i64, cents: i64) -> sqlx::Result<()> {
+    let add = "INSERT INTO accounts VALUES (1, $1) ON CONFLICT (id) DO UPDATE SET cents = accounts.cents + $1";
+    sqlx::query(add).bind(cents).execute(&mut **tx).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_reset_rebuilds_one_projection_and_leaves_other_consumers_alone() {
+    let reset = Recipes::read().reset;
+    let db = Fixture::new().await;
+    let other = Claim::new("reports.other", 0).unwrap().sequence(0, 0);
+    deliver(&db.app, &other, async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
+    let read_stream = async |cents| {
+        for offset in [0, 1, 1, 2] {
+            project(&db.app, 0, offset, cents).await.unwrap();
+        }
+    };
+    read_stream(1).await;
+    read_stream(100).await;
+    assert_eq!(db.count("accounts WHERE cents = 3").await, 1);
+
+    sqlx::raw_sql(sqlx::AssertSqlSafe(reset)).execute(&db.app).await.unwrap();
+    read_stream(100).await;
+    assert_eq!(db.count("accounts WHERE cents = 300").await, 1);
+    assert_eq!(db.count("processed_messages WHERE consumer = 'reports.other'").await, 1);
+    assert_eq!(db.count("processed_messages_positions WHERE consumer = 'reports.other'").await, 1);
+}

@@ -123,8 +123,8 @@ async fn purge_is_linear_while_a_snapshot_is_held() {
 
 /// Purges all claims, and returns the rows and index entries that PostgreSQL read, or the pages that InnoDB did.
 async fn count_reads_of_purge(observer: &Pool<Db>, url: &str, claims: u64) -> i64 {
-    let number = async |sql: &'static str| {
-        let row = observer.fetch_one(sql).await.unwrap();
+    let number = async |sql: &str| {
+        let row = observer.fetch_one(AssertSqlSafe(sql)).await.unwrap();
         row.get::<String, _>(row.len() - 1).parse::<i64>().unwrap()
     };
     let reads = if IS_POSTGRES {
@@ -135,10 +135,13 @@ async fn count_reads_of_purge(observer: &Pool<Db>, url: &str, claims: u64) -> i6
     let before = number(reads).await;
 
     let pool = PoolOptions::<Db>::new().max_connections(1).connect(url).await.unwrap();
+    let session: i64 = sqlx::query_scalar(crate::SESSION).fetch_one(&pool).await.unwrap();
     assert_eq!(purge(&pool).await.unwrap(), claims);
     // A PostgreSQL session reports its counts when it ends.
     pool.close().await;
     if IS_POSTGRES {
+        let sessions = format!("SELECT count(*)::text FROM pg_stat_activity WHERE pid = {session}");
+        eventually("the session has ended", async || number(&sessions).await == 0).await;
         let deleted = "SELECT sum(n_tup_del)::text FROM pg_stat_user_tables";
         eventually("the purge is counted", async || number(deleted).await.unsigned_abs() == claims).await;
     }

@@ -32,6 +32,7 @@
 //!
 //! | page | covers |
 //! |---|---|
+//! | [Changing a deployed handler](changing) | Which edits are safe, and how to make the others |
 //! | [Observability](observability) | Logs, traces and metrics |
 //! | [Operating](operating) | Database accounts, PgBouncer, the runbook |
 //! | [Scaling](scale) | Sizing, partitions, replicas and backups |
@@ -63,6 +64,7 @@ macro_rules! pages {
 
 pages! {
     batches,
+    changing,
     errors,
     guarantees,
     http,

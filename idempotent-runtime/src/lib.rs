@@ -1,8 +1,9 @@
 //! Makes an async message handler safe to call again with the same message.
 //!
-//! Each delivery inserts a *claim*, a row that identifies the message, and runs the handler in the same sqlx
-//! transaction. The claim and the handler's writes commit together, and a redelivery finds the claim and is skipped.
-//! Effects outside the transaction, such as HTTP calls, happen at least once.
+//! Webhooks, queues and job runners deliver some messages twice. Put [`#[idempotent]`](macro@idempotent) on the handler,
+//! and say what identifies a message. Each call then inserts a *claim*, a row with the message's key, and runs the
+//! handler in the same sqlx transaction. The claim and the handler's writes commit together, so a redelivery finds the
+//! claim and is skipped. This works on PostgreSQL, MySQL, MariaDB and SQLite.
 //!
 //! ```
 //! # #[cfg(feature = "sqlite")]
@@ -36,46 +37,58 @@
 //! # }
 //! ```
 //!
+//! Only what the handler writes through `tx` is protected. Other effects, such as mail and HTTP calls, happen at least
+//! once.
+//!
+//! # Where to start
+//!
+//! The [tutorial](guide::tutorial) builds a webhook with axum and PostgreSQL, from an empty folder to one that is ready
+//! to deploy. The rest of the [guide] covers the [guarantees](guide::guarantees), the features and operations.
+//!
 //! | to | use |
 //! |---|---|
 //! | write a handler | [`#[idempotent]`](macro@idempotent), which documents every option |
+//! | create the tables at startup | [`migrate`] |
+//! | delete expired claims | [`purge_every`] |
+//! | decide whether to retry a failed message | [`Disposition::of`], [`dead_letter`], [`is_transient`] |
+//! | answer a failed HTTP request | [`http_status`] |
+//! | test handlers | [`testing::check`], [`testing::stored`] |
 //! | work without the attribute | [`Claim`], [`deliver`], [`replay`], [`join`], [`deliver_batch`], [`deliver_each`] |
-//! | create the tables and delete expired claims | [`migrate`], [`purge_every`] |
-//! | handle errors | [`Error`], [`Disposition::of`], [`dead_letter`] |
-//! | test handlers | [`testing::check`], [`catalog`](catalog()) |
-//! | prepare for production | the [`guide`] |
 //!
 //! # How a delivery works
 //!
+//! A *delivery* is one call of a handler with a message. It has four steps:
+//!
 //! 1. **Begin** a transaction on a connection from the pool.
-//! 2. **Claim** the message by inserting its consumer (the handler's name), sender and key. These are the table's
-//!    primary key, so a concurrent delivery waits. If a committed claim exists, the outcome is [`Outcome::Duplicate`].
+//! 2. **Claim** the message by inserting a row with its key and the handler's name. If an earlier delivery has committed
+//!    that row, the result is [`Outcome::Duplicate`]. If another delivery is still running, this one waits for it.
 //! 3. **Run** the handler. If it returns `Err` or panics, the transaction rolls back, and a redelivery runs it again.
 //! 4. **Commit**, and only then return [`Outcome::Processed`]. With [`join`], this step is left to the caller.
 //!
-//! A successful `COMMIT` is not enough for `Processed`. If the handler ignored an error that rolled the transaction
-//! back, the database may still accept `COMMIT` and store nothing. So each transaction holds a *sentinel*, a cursor or
-//! savepoint that disappears when the transaction ends, and the commit request uses the sentinel first. If it is gone,
-//! the result is [`Error::TransactionLost`]. If the reply to the commit is lost, the result is
-//! [`Error::CommitUnknown`], and a redelivery settles it.
+//! Two things can go wrong in the last step. If the handler ignored an error that rolled the transaction back, the
+//! database may still accept `COMMIT` and store nothing. The library detects that, and returns
+//! [`Error::TransactionLost`]. And if the connection breaks before the reply to `COMMIT` arrives, the result is
+//! [`Error::CommitUnknown`]. Redeliver the message: it runs if the commit failed, and is a duplicate if not.
 //!
 //! # Cancel safety
 //!
-//! A delivery on a pool may be dropped at any await. Before `COMMIT` is sent, that leaves neither the claim nor the
-//! handler's writes. Afterwards, it leaves both or neither. In either case it is safe to redeliver the message. The
-//! connection is rolled back or closed before the pool can reuse it.
+//! You may drop a delivery at any await, as a timeout or a disconnecting client does. Before `COMMIT` is sent, that
+//! leaves neither the claim nor the handler's writes. Afterwards, it leaves both or neither. In either case it is safe
+//! to redeliver the message. The connection is rolled back or closed before the pool can reuse it.
 //!
-//! With [`join`], the transaction is the caller's. A caller that drops the delivery must not commit. If that caller
-//! is itself a handler, the library enforces this.
+//! With [`join`], the transaction is yours, and a dropped delivery may leave its claim there with only part of the work.
+//! Do not commit that transaction. If it belongs to another handler, the library enforces this.
 //!
 //! # Features
+//!
+//! No feature is on by default. Enable the one for your database, and any others that you need.
 //!
 //! | feature | enables |
 //! |---|---|
 //! | `postgres`, `mysql`, `sqlite` | that database; `mysql` includes MariaDB |
 //! | `replay` | storing a handler's return value and returning it for duplicates |
 //! | `metrics` | counters and histograms through the `metrics` crate |
-//! | `testing` | [`testing::check`] |
+//! | `testing` | the [`testing`] module; for `[dev-dependencies]` |
 //! | `json` | `serde_json::Value` in templates, `occurred_at` and `number` |
 //! | `uuid` | `Uuid` as a [`KeyPart`] |
 //! | `chrono`, `time`, `jiff` | that crate's dates as a [`KeyPart`], and its timestamps as a [`Timestamp`] |

@@ -14,7 +14,7 @@ const SERVICE_UNAVAILABLE: u16 = 503;
 
 /// Returns the HTTP status for a failed request that has an `Idempotency-Key`.
 ///
-/// The status is a number, so that it fits every web framework. The [guide](crate::guide)'s page on HTTP has a
+/// The status is a number, so that it fits every web framework. The guide's [HTTP page](crate::guide::http) has a
 /// complete endpoint, and the responses for webhooks, which differ.
 ///
 /// | error | status | the client should |

@@ -27,7 +27,7 @@ impl Reader {
             "rust" | "sql" | "toml" => fs::write(self.named_file(block), block).unwrap(),
             "diff" => apply_diff(&self.named_file(block), block),
             "console" => {
-                for entry in format!("\n{block}").split("\n$ ").skip(1) {
+                for entry in format!("\n{block}").replace("\\\n", "").split("\n$ ").skip(1) {
                     let (command, expected) = entry.split_once('\n').unwrap_or((entry, ""));
                     assert_prints(command, &self.enter(command, expected).await, expected);
                 }

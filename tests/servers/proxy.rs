@@ -35,6 +35,8 @@ struct State {
     cut: Option<Cut>,
     round_trips: usize,
     is_offline: bool,
+    /// What to replace in requests, and with what.
+    rewrites: Vec<(String, String)>,
 }
 
 impl Proxy {
@@ -70,6 +72,12 @@ impl Proxy {
         lock(&self.state).cut = Some(cut);
     }
 
+    /// Replaces text in every request. The lengths must be equal, because requests contain their own length.
+    pub fn rewrite(&self, from: &str, to: &str) {
+        assert_eq!(from.len(), to.len());
+        lock(&self.state).rewrites.push((from.to_owned(), to.to_owned()));
+    }
+
     /// Starts an outage: every connection is closed as soon as either side sends anything.
     pub fn go_offline(&self) {
         lock(&self.state).is_offline = true;
@@ -92,7 +100,7 @@ impl Proxy {
         lock(&self.state).cut.is_some()
     }
 
-    /// Resets the round trip count, cancels a pending cut and ends an outage.
+    /// Resets the round trip count, cancels a pending cut and all rewrites, and ends an outage.
     pub fn reset(&self) {
         *lock(&self.state) = State::default();
     }
@@ -105,6 +113,16 @@ impl Drop for Proxy {
 }
 
 impl State {
+    fn rewrite(&self, request: &mut [u8]) {
+        for (from, to) in &self.rewrites {
+            for start in 0..request.len() {
+                if request[start..].starts_with(from.as_bytes()) {
+                    request[start..start + to.len()].copy_from_slice(to.as_bytes());
+                }
+            }
+        }
+    }
+
     /// Takes the cut if this chunk triggers it.
     fn cut_at(&mut self, chunk: &[u8], is_request: bool) -> Option<Cut> {
         let happens = match &mut self.cut {
@@ -131,8 +149,8 @@ async fn relay(mut client: TcpStream, server: String, state: Arc<Mutex<State>>) 
     let mut answered = true;
     loop {
         let (chunk, is_request) = tokio::select! {
-            length = client.read(&mut request) => (&request[..length?], true),
-            length = server.read(&mut reply) => (&reply[..length?], false),
+            length = client.read(&mut request) => (&mut request[..length?], true),
+            length = server.read(&mut reply) => (&mut reply[..length?], false),
         };
         if chunk.is_empty() || lock(&state).is_offline {
             return Ok(());
@@ -140,6 +158,9 @@ async fn relay(mut client: TcpStream, server: String, state: Arc<Mutex<State>>) 
         let cut = {
             let mut state = lock(&state);
             state.round_trips += usize::from(is_request && answered);
+            if is_request {
+                state.rewrite(chunk);
+            }
             state.cut_at(chunk, is_request)
         };
         answered = !is_request;

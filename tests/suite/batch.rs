@@ -258,3 +258,27 @@ async fn a_database_failure_does_not_hide_an_early_commit() {
     assert_eq!(labels(&results), ["failed", "TransactionLost", "failed", "failed"]);
     assert_eq!(Disposition::of(results[3].as_ref().unwrap_err()), Disposition::Retry);
 }
+
+/// Counts the log lines that say why a consumer's messages share less, and that contain `text`.
+pub(crate) fn reasons_for_not_sharing(text: &str) -> usize {
+    let is_reason =
+        |line: &&str| [" INFO ", "batches share less", "remedy=", text].iter().all(|part| line.contains(part));
+    super::log::text().lines().filter(is_reason).count()
+}
+
+#[idempotent(key = "{id}", batch(name = "hold_buffers", over = "id"))]
+async fn hold_buffer(tx: &mut Transaction<'_, Db>, id: &u8) -> sqlx::Result<u8> {
+    #[expect(clippy::large_stack_arrays, reason = "the test needs a large future")]
+    let buffer = [*id; 128 * 1024];
+    record(tx, "m").await?;
+    Ok(std::hint::black_box(&buffer)[0])
+}
+
+/// A debug build copies a future on the stack once for each function that it passes through.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_large_body_fits_the_stack_of_a_worker() {
+    let world = World::new().await;
+    let pool = world.pool.clone();
+    let results = tokio::spawn(async move { hold_buffers(&pool, &[1, 2]).await }).await.unwrap();
+    assert_eq!(labels(&results.unwrap()), ["processed"; 2]);
+}

@@ -16,7 +16,7 @@ pub(crate) mod harness;
 mod join;
 mod keys;
 #[path = "../compat/log.rs"]
-mod log;
+pub(crate) mod log;
 mod migrate;
 pub(crate) mod nesting;
 mod occurred_at;

@@ -40,6 +40,7 @@ where
         let next = DB::resolve(&mut attempts, &mut call.delivery, unclaimed).await;
         let Some(Next::Retry) = call.record_step(next) else { break };
     }
+    attempts.clean_up().await;
     call
 }
 

@@ -12,9 +12,10 @@ use super::pools::with_state;
 use super::waiting::{Turn, affordable_lock_wait, back_off};
 use super::{claims, duplicates};
 use crate::error::Error;
+use crate::store::batch::BatchStore;
 use crate::store::errors::{ErrorClass, map_claim_error};
 use crate::store::guard::ConnectionGuard;
-use crate::store::interface::{BeginOptions, LockWait, Server, Store};
+use crate::store::interface::{BeginOptions, Condition, LockWait, Server, Store};
 use crate::store::request::execute_checked;
 use crate::store::timeout::{DEFAULT_WAIT, RETRY_TIMEOUT, with_timeout};
 
@@ -37,7 +38,7 @@ pub(crate) enum Next {
 }
 
 /// The attempts of one delivery. Dropping it rolls back an unfinished transaction, or closes the connection.
-pub(crate) struct Attempts<'p, DB: Store> {
+pub(crate) struct Attempts<'p, DB: BatchStore> {
     pool: &'p Pool<DB>,
     /// The connection of the current attempt.
     guard: Option<ConnectionGuard<DB>>,
@@ -53,7 +54,7 @@ pub(crate) struct Attempts<'p, DB: Store> {
     read_only_retries: u32,
 }
 
-impl<'p, DB: Store> Attempts<'p, DB> {
+impl<'p, DB: BatchStore> Attempts<'p, DB> {
     pub(crate) fn new(pool: &'p Pool<DB>, delivery: &Delivery<'_>) -> Self {
         let now = Instant::now();
         let wait = delivery.wait().unwrap_or(DEFAULT_WAIT);
@@ -101,6 +102,10 @@ impl<'p, DB: Store> Attempts<'p, DB> {
         self.server = identify(self.pool, connection).await?;
         delivery.frame = Some(Frame::new(connection));
 
+        if let (Some(wait), Some(unlock)) = (delivery.batch_lock_wait, DB::UNLOCK) {
+            cleanup.unlock = Some(unlock);
+            delivery.work.has_batch_lock = with_timeout(DB::lock(connection, delivery.consumer(), wait)).await?;
+        }
         let lock_wait = LockWait { server: self.server, limit };
         let options = begin_options(delivery, lock_wait, self.start - self.waiting_since);
         let (mut transaction, inserted) = with_timeout(DB::begin(connection, options, &mut cleanup.undo)).await?;
@@ -131,15 +136,25 @@ impl<'p, DB: Store> Attempts<'p, DB> {
                 Unclaimed::Failed(error) => Err(error),
             };
         };
-        if let Unclaimed::Failed(error) = unclaimed {
-            if !self.is_duplicate(guard.connection(), delivery, &error).await? {
-                return self.retry_or_fail(guard, delivery, error).await;
-            }
-        } else {
-            with_timeout(DB::end_skipped(guard.connection(), self.server, None)).await?;
+        let ended = match unclaimed {
+            Unclaimed::NothingNew => with_timeout(DB::end_skipped(guard.connection(), self.server, None)).await,
+            Unclaimed::Failed(error) => match self.is_duplicate(guard.connection(), delivery, &error).await {
+                Ok(false) => return self.retry_or_fail(guard, delivery, error).await,
+                ended => ended,
+            },
+        };
+        if ended.is_ok() {
+            guard.set_condition(Condition::Clean);
         }
-        guard.release();
-        Ok(Next::Skip)
+        guard.clean_up().await;
+        ended.map(|_| Next::Skip)
+    }
+
+    /// Releases the connection of an attempt whose handler has run.
+    pub(crate) async fn clean_up(&mut self) {
+        if let Some(guard) = self.guard.take() {
+            guard.clean_up().await;
+        }
     }
 
     /// Returns whether `error` is how [`Store::begin`] reports that its claim exists. If so, it ends the transaction.
@@ -181,13 +196,11 @@ impl<'p, DB: Store> Attempts<'p, DB> {
         };
 
         match class {
-            ErrorClass::Unknown | ErrorClass::ReadOnly => {
-                // The address may lead to another kind of server now.
-                with_state(self.pool, |state| state.server = None);
-                drop(guard);
-            }
-            _ => guard.abandon(),
+            // The address may lead to another kind of server now.
+            ErrorClass::Unknown | ErrorClass::ReadOnly => with_state(self.pool, |state| state.server = None),
+            _ => guard.set_condition(Condition::ClaimFailed),
         }
+        guard.clean_up().await;
         if !should_retry {
             if class == ErrorClass::Busy {
                 Turn::give_up(&mut self.turn, self.start);

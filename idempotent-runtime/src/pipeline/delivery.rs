@@ -21,6 +21,8 @@ pub(crate) struct Delivery<'a> {
     pub(crate) span: Span,
     /// Whether duplicates need their stored values.
     pub(crate) replays: bool,
+    /// How long to wait for the batch lock, if the delivery takes it.
+    pub(crate) batch_lock_wait: Option<Duration>,
     pub(crate) work: Work,
     /// Whether a position was written, which is worth a commit even if no handler runs.
     pub(super) has_advanced: bool,
@@ -72,8 +74,10 @@ pub struct Work {
     pub(crate) decisions: Vec<Decision>,
     /// The JSON to store for replay, by the index of its message.
     pub(crate) values: BTreeMap<usize, String>,
-    /// Whether the connection may hold a lock or a setting that a rollback leaves in place.
+    /// Whether the connection may hold a setting that a rollback leaves in place.
     pub(crate) needs_recovery: bool,
+    /// Whether the batch lock was taken before the transaction began.
+    pub(crate) has_batch_lock: bool,
 }
 
 /// Whether the handler runs for a message, or why not.
@@ -117,6 +121,7 @@ impl<'a> Delivery<'a> {
             mode,
             span,
             replays: false,
+            batch_lock_wait: None,
             work: Work::default(),
             has_advanced: false,
             rejected: None,

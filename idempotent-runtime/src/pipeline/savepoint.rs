@@ -56,7 +56,8 @@ async fn claim_with_retries<DB: Store>(
     let wait = delivery.wait().unwrap_or(DEFAULT_WAIT);
     let start = Instant::now();
     loop {
-        let Some(savepoint) = with_timeout(DB::create_savepoint(connection, &name(delivery), join.owner())).await?
+        let Some(savepoint) =
+            with_timeout(DB::create_savepoint(connection, &join.savepoint_name(), join.owner())).await?
         else {
             return Err(Error::NoTransaction { consumer: delivery.consumer() }.into());
         };
@@ -67,7 +68,7 @@ async fn claim_with_retries<DB: Store>(
         let ended = match result {
             Ok(()) if delivery.has_new_messages() => return Ok(Some(savepoint)),
             Ok(()) if delivery.has_advanced => release::<DB>(connection, delivery, &savepoint).await,
-            _ => roll_back::<DB>(connection, delivery).await,
+            _ => roll_back::<DB>(connection, join).await,
         };
         if let Err(error) = ended {
             return Err(transaction_lost(delivery, &result.err().unwrap_or(error)));
@@ -130,7 +131,7 @@ async fn release_or_roll_back<DB: Store>(
         result = Err(map_aborted::<DB>(error, consumer));
     }
 
-    match roll_back::<DB>(connection, delivery).await {
+    match roll_back::<DB>(connection, join).await {
         Ok(()) => {
             join.settle();
             result
@@ -158,8 +159,8 @@ async fn release<DB: Store>(
     }
 }
 
-async fn roll_back<DB: Store>(connection: &mut DB::Connection, delivery: &Delivery<'_>) -> sqlx::Result<()> {
-    let sql = format!("ROLLBACK TO SAVEPOINT {0}; RELEASE SAVEPOINT {0}", name(delivery));
+async fn roll_back<DB: Store>(connection: &mut DB::Connection, join: &OpenJoin) -> sqlx::Result<()> {
+    let sql = format!("ROLLBACK TO SAVEPOINT {0}; RELEASE SAVEPOINT {0}", join.savepoint_name());
     match with_timeout(drain(connection)).await {
         Ok(()) | Err(sqlx::Error::Database(_)) => send::<DB>(connection, &sql).await,
         Err(error) => Err(error),
@@ -169,11 +170,6 @@ async fn roll_back<DB: Store>(connection: &mut DB::Connection, delivery: &Delive
 async fn send<DB: Store>(connection: &mut DB::Connection, statements: &str) -> sqlx::Result<()> {
     let sql = &format!("{statements}; {}", DB::REPLY_MARKER);
     with_timeout(execute_checked::<DB>(connection, sql)).await
-}
-
-/// Returns the savepoint's name. It is unique, so that nested deliveries never replace or end each other's savepoints.
-fn name(delivery: &Delivery<'_>) -> String {
-    format!("idempotent_join_{}", delivery.token)
 }
 
 /// Returns the error that tells the caller to give up its transaction, and logs the cause.

@@ -17,15 +17,18 @@ pub(crate) enum Checking {
 }
 
 /// The statements that separate the messages of a shared transaction.
-#[derive(Default)]
 pub(crate) struct Boundaries {
     /// Follows each message, and fails if the sentinel is missing. With `None`, nothing is sent between messages.
     pub(crate) after_each: Option<String>,
-    /// Precedes the commit. It restores the settings, and leaves the spare levels empty.
+    /// Precedes the commit, and restores the settings.
     pub(crate) after_all: String,
-    /// How many nested transactions to run the handlers in. If a handler leaves the transaction aborted, the next one's
-    /// `begin()` fails, and sqlx rolls back one level too many. With none to spare, its writes would autocommit.
-    pub(crate) spare_levels: usize,
+}
+
+/// Why a consumer's messages share less than they could. The log shows both texts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Reason {
+    pub(crate) cause: &'static str,
+    pub(crate) remedy: &'static str,
 }
 
 /// How one database shares a transaction between messages.
@@ -37,15 +40,21 @@ pub(crate) trait BatchStore: Store {
     /// Whether handlers can block each other. If so, [`share`](Self::share) limits their lock waits, to no less than
     /// [`CONTENTION_THRESHOLD`].
     const HAS_ROW_LOCKS: bool = true;
-    /// Releases the batch lock, unless the end of the transaction does.
+    /// How many nested transactions to run the handlers in. If a handler leaves the transaction aborted, the next one's
+    /// `begin()` fails, and sqlx rolls back one level too many. With none to spare, its writes would autocommit.
+    const SPARE_LEVELS: usize = 0;
+    /// Selects the number of savepoints that handlers have left open, if many subtransactions burden the server.
+    const COUNT_SAVEPOINTS: Option<&'static str> = None;
+    /// Releases the batch lock, if it outlives a transaction. Such a lock is held from before the transaction begins until
+    /// it has ended, so that the transaction's snapshot includes what the previous holder committed.
     const UNLOCK: Option<&'static str> = None;
 
     /// Takes the *batch lock*, an advisory lock that lets one batch of a consumer run at a time, across processes.
-    /// Results never depend on it. Returns `false` or an error if it stays busy.
+    /// Results never depend on it. Returns `false` if it stays busy or the server refuses it.
     fn lock(_connection: &mut Self::Connection, _consumer: &str, _wait: Duration) -> impl Reply<bool> {
         async { Ok(true) }
     }
 
-    /// Prepares the open transaction for several messages. Returns `None` or an error if they cannot share it.
-    fn share(connection: &mut Self::Connection, checking: Checking) -> impl Reply<Option<Boundaries>>;
+    /// Prepares the transaction for several messages, after its spare levels have begun, or says why they cannot share it.
+    fn share(connection: &mut Self::Connection, checking: Checking) -> impl Reply<Result<Boundaries, Reason>>;
 }

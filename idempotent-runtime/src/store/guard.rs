@@ -2,6 +2,7 @@
 
 use sqlx::pool::PoolConnection;
 use sqlx::{Connection as _, Pool};
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use super::errors::ErrorClass;
@@ -15,7 +16,7 @@ use super::timeout::{CLEANUP_TIMEOUT, RETRY_TIMEOUT, with_timeout};
 /// task that waits for the statement and rolls back. The connection counts towards the pool's size until then, so
 /// repeated cancellations cannot fill the server with waiting sessions.
 pub(crate) struct ConnectionGuard<DB: Store> {
-    /// `None` only while the guard is being dropped.
+    /// `None` only once the cleanup has taken it.
     connection: Option<PoolConnection<DB>>,
     cleanup: Cleanup,
 }
@@ -26,6 +27,8 @@ pub(crate) struct Cleanup {
     pub(crate) condition: Condition,
     /// SQL that restores a setting. See [`Store::begin`].
     pub(crate) undo: Option<String>,
+    /// SQL that releases a lock which outlives the transaction.
+    pub(crate) unlock: Option<&'static str>,
 }
 
 impl<DB: Store> ConnectionGuard<DB> {
@@ -40,7 +43,7 @@ impl<DB: Store> ConnectionGuard<DB> {
 
     /// Borrows the connection and its cleanup separately, so that a transaction can mark it clean as it ends.
     pub(crate) fn split(&mut self) -> (&mut DB::Connection, &mut Cleanup) {
-        let Some(connection) = &mut self.connection else { unreachable!("only `drop` takes the connection") };
+        let Some(connection) = &mut self.connection else { unreachable!("the cleanup consumes the guard") };
         (connection, &mut self.cleanup)
     }
 
@@ -58,32 +61,48 @@ impl<DB: Store> ConnectionGuard<DB> {
         !matches!(ping, Ok(Ok(())))
     }
 
-    /// Ends a failed claim attempt in the background, and then returns the connection to the pool.
-    pub(crate) fn abandon(mut self) {
-        self.cleanup.condition = Condition::ClaimFailed;
+    pub(crate) fn set_condition(&mut self, condition: Condition) {
+        self.cleanup.condition = condition;
+    }
+
+    /// Returns the connection to the pool, and waits for the cleanup that it needs.
+    ///
+    /// A call must do this before it returns. Its runtime may never be polled again, as after `block_on` on one thread or
+    /// in a frozen serverless function, and a cleanup that was left to the background would then keep its locks.
+    pub(crate) async fn clean_up(mut self) {
+        if let Some(task) = self.spawn_cleanup() {
+            let _ = task.await;
+        }
+    }
+
+    fn spawn_cleanup(&mut self) -> Option<JoinHandle<()>> {
+        if self.cleanup.condition == Condition::Clean && self.cleanup.unlock.is_none() {
+            return None;
+        }
+        Some(tokio::spawn(recover_or_close(self.connection.take()?, std::mem::take(&mut self.cleanup))))
     }
 }
 
 impl<DB: Store> Drop for ConnectionGuard<DB> {
     fn drop(&mut self) {
-        if self.cleanup.condition != Condition::Clean
-            && let Some(connection) = self.connection.take()
-        {
-            tokio::spawn(recover_or_close(connection, std::mem::take(&mut self.cleanup)));
-        }
+        self.spawn_cleanup();
     }
 }
 
 async fn recover_or_close<DB: Store>(mut connection: PoolConnection<DB>, cleanup: Cleanup) {
     let is_reusable = async {
-        let has_recovered = DB::recover(&mut connection, cleanup.condition).await;
-        match &cleanup.undo {
-            Some(sql) if has_recovered => execute::<DB>(&mut connection, sql).await.is_ok(),
-            _ => has_recovered,
+        if cleanup.condition != Condition::Clean && !DB::recover(&mut connection, cleanup.condition).await {
+            return false;
         }
+        for sql in cleanup.undo.as_deref().into_iter().chain(cleanup.unlock) {
+            if execute::<DB>(&mut connection, sql).await.is_err() {
+                return false;
+            }
+        }
+        true
     };
     if timeout(CLEANUP_TIMEOUT, is_reusable).await != Ok(true) {
-        connection.close_on_drop();
+        let _ = timeout(CLEANUP_TIMEOUT, connection.close()).await;
     }
 }
 
@@ -97,7 +116,11 @@ pub(crate) async fn read<DB: Store, T>(
     let start = Instant::now();
     loop {
         let mut guard = ConnectionGuard::acquire(pool).await?;
-        let result = async { query.clone()(&mut *guard.connection().begin().await?).await };
+        let result = async {
+            let mut transaction = guard.connection().begin().await?;
+            let value = query.clone()(&mut transaction).await?;
+            transaction.rollback().await.map(|()| value)
+        };
         match with_timeout(result).await {
             Ok(value) => {
                 guard.release();
@@ -105,6 +128,7 @@ pub(crate) async fn read<DB: Store, T>(
             }
             Err(error) => {
                 if start.elapsed() > RETRY_TIMEOUT || !guard.is_dead(&error).await {
+                    guard.clean_up().await;
                     return Err(error);
                 }
             }

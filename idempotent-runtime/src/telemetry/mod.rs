@@ -96,6 +96,11 @@ fn log_failure(claims: &[Claim], error: Option<&sqlx::Error>) {
     );
 }
 
+/// Logs why a consumer's batches use more transactions than they could.
+pub(crate) fn log_less_sharing(consumer: &str, reason: &str, remedy: &str, error: Option<&str>) {
+    tracing::info!(target: TARGET, consumer, reason, remedy, error, "batches share less");
+}
+
 /// Formats an error, without the prefix that sqlx puts before the library's own errors.
 fn describe(error: &sqlx::Error) -> String {
     Error::find(error).map_or_else(|| error.to_string(), Error::to_string)

@@ -1,5 +1,6 @@
 //! Behaviour specific to MariaDB and MySQL.
 
+mod batch_turns;
 mod batches;
 mod commit;
 mod durability;

@@ -2,6 +2,8 @@
 
 mod batch_contention;
 mod batch_isolation;
+mod batch_refusals;
+mod batch_stalls;
 mod cancellation;
 mod claim_insert_concurrency;
 mod commit_unknown;
@@ -11,6 +13,7 @@ mod lost_connections;
 mod outside_effects;
 mod purge_concurrency;
 mod reply_timeouts;
+mod returned_calls;
 mod round_trips;
 mod session_clocks;
 mod transient;

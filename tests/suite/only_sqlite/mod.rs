@@ -2,4 +2,5 @@
 
 mod commit;
 mod connections;
+mod deferred_in_batch;
 mod recovery;

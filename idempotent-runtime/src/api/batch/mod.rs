@@ -29,7 +29,8 @@ use crate::telemetry;
 ///
 /// The results are those of single deliveries in input order. If a message fails, the transaction is rolled back, the
 /// messages before it run again and commit, and it then runs alone. The handler may therefore run more than once for a
-/// message, but only one run commits. The [guide](crate::guide::batches) has the details.
+/// message, but only one run commits. A run that shares its transaction is cancelled after two seconds, and its messages
+/// then run alone. The [guide](crate::guide::batches) has the details.
 ///
 /// ```
 /// # async fn example(pool: sqlx::SqlitePool, events: Vec<(String, i64)>) -> sqlx::Result<()> {
@@ -92,12 +93,13 @@ where
     while let Some((group, mut run)) = progress.next_group() {
         let mut delivery = Delivery::new(&group.claims, Mode::Batch, progress.messages.span.clone());
         delivery.replays = codec.is_some();
+        delivery.batch_lock_wait = run.lock_wait;
         let pass = Pass { group: &group, run: &mut run, codec, handler: handler.clone() };
         let call = Call::new(delivery, None);
-        let finished = process(pool, call, async move |tx, work| pass.call_handlers(tx, work).await).await;
+        let finished = process(pool, call, async move |tx, work| pass.run(tx, work).await).await;
         let delivery = &finished.delivery;
         match finished.output {
-            Ok(values) => progress.group_succeeded(&group, delivery, values.unwrap_or_default(), codec),
+            Ok(values) => progress.group_succeeded(&group, &run, delivery, values.unwrap_or_default(), codec),
             Err(error) => progress.group_failed(&group, &run, delivery, error),
         }
     }
@@ -113,9 +115,24 @@ struct Pass<'a, T, F> {
 }
 
 impl<T, F> Pass<'_, T, F> {
+    /// Prepares the transaction, calls the handlers in it, and undoes the preparation.
+    async fn run<DB, E>(mut self, transaction: &mut Transaction<'_, DB>, work: &mut Work) -> Result<Vec<T>, Stop<E>>
+    where
+        DB: Database,
+        F: AsyncFnOnce(&mut Transaction<'_, DB>, usize) -> Result<T, E> + Clone,
+    {
+        work.needs_recovery = true;
+        let values = self.call_handlers(transaction, work).await;
+        let closed = self.run.close::<DB>(transaction, Verdict::of(&values)).await;
+        work.needs_recovery = closed.is_err();
+        let values = values?;
+        closed?;
+        Ok(values)
+    }
+
     /// Calls the handler for each new message, and stops at the first failure.
     async fn call_handlers<DB, E>(
-        self,
+        &mut self,
         transaction: &mut Transaction<'_, DB>,
         work: &mut Work,
     ) -> Result<Vec<T>, Stop<E>>
@@ -124,8 +141,7 @@ impl<T, F> Pass<'_, T, F> {
         F: AsyncFnOnce(&mut Transaction<'_, DB>, usize) -> Result<T, E> + Clone,
     {
         let Self { group, run, codec, handler } = self;
-        work.needs_recovery = true;
-        run.open::<DB>(transaction).await?;
+        run.open::<DB>(transaction, work).await?;
         let mut values = Vec::new();
         for (offset, &index) in group.indexes.iter().enumerate() {
             if work.decisions[offset] != Decision::Run {
@@ -133,25 +149,19 @@ impl<T, F> Pass<'_, T, F> {
             }
             let start = Instant::now();
             let handler = handler.clone();
-            let call = async { handler(transaction, index).await }.instrument(group.spans[offset].clone());
+            // Boxed, because a debug build would copy a large body's future on the stack for each function around it.
+            let call = Box::pin(async { handler(transaction, index).await }).instrument(group.spans[offset].clone());
             let result = match timeout(run.time_limit(), AssertUnwindSafe(call).catch_unwind()).await {
-                Ok(Ok(result)) => Codec::keep_value(codec, result, work, offset).map_err(Stop::Error),
+                Ok(Ok(result)) => Codec::keep_value(*codec, result, work, offset).map_err(Stop::Error),
                 Ok(Err(payload)) => Err(Stop::Panic(payload)),
                 Err(_) => Err(run.lost().into()),
             };
             telemetry::record_handler_time(group.claims[offset].consumer, start.elapsed());
 
             let ended = run.end_message::<DB>(transaction, offset, start, Verdict::of(&result)).await;
-            match result.and_then(|value| ended.map(|()| value).map_err(Stop::from)) {
-                Ok(value) => values.push(value),
-                Err(stop) => {
-                    work.needs_recovery = run.close::<DB>(transaction).await.is_err();
-                    return Err(stop);
-                }
-            }
+            values.push(result?);
+            ended?;
         }
-        run.close::<DB>(transaction).await?;
-        work.needs_recovery = false;
         Ok(values)
     }
 }

@@ -14,6 +14,7 @@ use crate::outcome::Outcome;
 use crate::pipeline::batch::contention::{Contention, Sharing};
 use crate::pipeline::batch::group_run::GroupRun;
 use crate::pipeline::batch::plan::Plan;
+use crate::pipeline::batch::reasons;
 use crate::pipeline::batch::recovery::{Ending, Step, next_step};
 use crate::pipeline::delivery::{Decision, Delivery};
 
@@ -28,6 +29,8 @@ pub(super) struct Progress<'p, DB: Database, T, E> {
     repeats: u32,
     /// See [`Step::ReportProvisionally`].
     provisional: Option<usize>,
+    /// The error with which the database refused the last group. See [`Step::TryAlone`].
+    refusal: Option<String>,
     /// Whether a group has used up the `wait`. Later groups do not wait again.
     has_waited: bool,
 }
@@ -42,6 +45,7 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
             repeated: Vec::new(),
             repeats: 0,
             provisional: None,
+            refusal: None,
             has_waited: false,
         }
     }
@@ -57,7 +61,7 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
         };
 
         let contention = Contention::of(self.pool, consumer);
-        let size = if contention.sharing() == Sharing::Alone { 1 } else { DB::MAX_GROUP };
+        let size = contention.group_size().min(DB::MAX_GROUP);
         let end = self.plan.group_end(self.next).min(self.next + size).min(self.messages.pending.len());
         let mut group = Group::default();
         for index in self.next..end {
@@ -81,10 +85,14 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
     pub(super) fn group_succeeded(
         &mut self,
         group: &Group,
+        run: &GroupRun,
         delivery: &Delivery<'_>,
         values: Vec<T>,
         codec: Option<&Codec<T>>,
     ) {
+        if let Some(error) = self.refusal.take() {
+            run.stop_sharing(reasons::REFUSED, Some(&error));
+        }
         self.plan.record_success(group.indexes.len());
         for (offset, value) in delivery.new_messages().zip(values) {
             self.messages.record(group.indexes[offset], Ok(Outcome::Processed(value)));
@@ -126,9 +134,14 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
                 }
             }
             (Step::Split, _) => self.plan.split(&group.indexes, run.suspect(delivery)),
+            (Step::TryAlone, error) => {
+                // Any other error comes from the connection, and says nothing about sharing.
+                self.refusal = error.as_library_error().and_then(server_reply);
+                self.plan.split(&group.indexes, Some(0));
+            }
             (Step::Abort, DeliveryError::Library(error)) => self.messages.abort(error),
             (Step::Abort, DeliveryError::Handler(_)) => unreachable!("only the library's own error shows an outage"),
-            (step @ (Step::Report | Step::ReportProvisionally), error) => {
+            (step @ (Step::Report | Step::ReportExposed | Step::ReportProvisionally), error) => {
                 let offset = run.started.last().copied().unwrap_or(0);
                 self.plan.split(&group.indexes, Some(offset));
                 self.provisional = (step == Step::ReportProvisionally).then_some(group.indexes[offset]);
@@ -154,5 +167,14 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
             let error = sqlx::Error::from(error(group.claims[offset].consumer));
             self.messages.fail(group.indexes[offset], error.into());
         }
+    }
+}
+
+/// Returns the text of the error that the server replied with, if it did.
+fn server_reply(error: &sqlx::Error) -> Option<String> {
+    match Error::find(error) {
+        Some(Error::CommitUnknown { source, .. }) => server_reply(source),
+        Some(_) => None,
+        None => error.as_database_error().map(ToString::to_string),
     }
 }

@@ -11,7 +11,8 @@ use sqlx::Pool;
 use tokio::time::Instant;
 
 use crate::pipeline::pools::with_state;
-use crate::store::batch::Checking;
+use crate::store::batch::{Checking, Reason};
+use crate::telemetry;
 
 /// Roughly what sharing a transaction saves each message. Taking turns must not cost more.
 pub(super) const SAVING_PER_MESSAGE: Duration = Duration::from_millis(3);
@@ -20,6 +21,9 @@ pub(super) const SAVING_PER_MESSAGE: Duration = Duration::from_millis(3);
 const RESTRICTION_FACTOR: u32 = 50;
 const MIN_RESTRICTION: Duration = Duration::from_secs(1);
 const MAX_RESTRICTION: Duration = Duration::from_secs(30);
+
+/// The most messages between two counts of the savepoints that they have left.
+const MAX_COUNT_INTERVAL: usize = 100;
 
 /// How messages use transactions, from the least to the most restricted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,16 +34,21 @@ pub(crate) enum Sharing {
     Alone,
 }
 
-/// The recent contention of one consumer on one pool.
+/// What the batches of one consumer on one pool have learned about sharing.
 #[derive(Clone)]
 pub(crate) struct Contention(Arc<Mutex<State>>);
 
 struct State {
+    consumer: &'static str,
     /// The fastest successful run of the handler, which shows how long it takes when nothing blocks it.
     fastest: Option<Duration>,
     in_turns_until: Instant,
     alone_until: Instant,
     checking: Checking,
+    /// How many messages may run before their savepoints are counted. It doubles with each count that finds none.
+    count_interval: usize,
+    group_size: usize,
+    reported: Vec<Reason>,
 }
 
 impl Contention {
@@ -47,10 +56,14 @@ impl Contention {
         let now = Instant::now();
         let unrestricted = || {
             Self(Arc::new(Mutex::new(State {
+                consumer,
                 fastest: None,
                 in_turns_until: now,
                 alone_until: now,
                 checking: Checking::AfterAll,
+                count_interval: 1,
+                group_size: usize::MAX,
+                reported: Vec::new(),
             })))
         };
         with_state(pool, |state| state.contention.entry(consumer).or_insert_with(unrestricted).clone())
@@ -66,6 +79,25 @@ impl Contention {
         } else {
             Sharing::Alone
         }
+    }
+
+    /// Returns how many messages may share a transaction now.
+    pub(crate) fn group_size(&self) -> usize {
+        if self.sharing() == Sharing::Alone { 1 } else { self.state().group_size }
+    }
+
+    /// Limits the size of later groups. They keep at least two messages, since only a shared run measures it again.
+    pub(super) fn set_group_size(&self, size: usize) {
+        self.state().group_size = size.max(2);
+    }
+
+    pub(super) fn count_interval(&self) -> usize {
+        self.state().count_interval
+    }
+
+    pub(super) fn count_less_often(&self) {
+        let mut state = self.state();
+        state.count_interval = MAX_COUNT_INTERVAL.min(state.count_interval * 2);
     }
 
     pub(super) fn checking(&self) -> Checking {
@@ -91,6 +123,15 @@ impl Contention {
         state.in_turns_until = state.in_turns_until.max(until);
         if sharing == Sharing::Alone {
             state.alone_until = state.alone_until.max(until);
+        }
+    }
+
+    /// Logs why the consumer's messages share less, unless that reason has been logged.
+    pub(super) fn report(&self, reason: Reason, error: Option<&str>) {
+        let mut state = self.state();
+        if !state.reported.contains(&reason) {
+            state.reported.push(reason);
+            telemetry::log_less_sharing(state.consumer, reason.cause, reason.remedy, error);
         }
     }
 

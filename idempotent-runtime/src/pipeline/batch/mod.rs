@@ -1,8 +1,7 @@
 //! Splits a batch into *groups*, each of which runs in one transaction.
 //!
-//! Sharing a transaction is only an optimisation. An error from a shared transaction says where to split, and only an
-//! error from running alone is a result. The exception is a message that may have committed something, which is never
-//! run again.
+//! Sharing a transaction is only an optimisation: when it is in doubt, share less, and say why. A message gets an error only
+//! from running alone, unless its own run may have written outside the transaction, so that a second run is unsafe.
 //!
 //! | module | job |
 //! |---|---|
@@ -10,10 +9,14 @@
 //! | `group_run` | keeps the messages of a group apart, and records what happened |
 //! | `recovery` | what follows a failed group |
 //! | `contention` | makes batches that block each other take turns, or stop sharing |
+//! | `subtransactions` | how many messages fit PostgreSQL's limit |
+//! | `reasons` | what the log says about sharing less |
 
 pub(crate) mod contention;
 pub(crate) mod group_run;
 pub(crate) mod plan;
+pub(crate) mod reasons;
 pub(crate) mod recovery;
 #[cfg(test)]
 mod recovery_tests;
+mod subtransactions;

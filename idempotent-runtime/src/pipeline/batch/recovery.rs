@@ -24,7 +24,9 @@ pub(crate) enum Ending {
     EndedEarly { exposed: usize },
     /// A handler committed it, and with it the claims of the whole group.
     CommittedEarly,
-    /// The database is unusable, or did not confirm a shared commit.
+    /// The database failed it outside the handlers, for a reason that no particular message explains.
+    Refused,
+    /// The pool has no connection, or the reply to a shared commit was lost.
     Outage,
 }
 
@@ -35,8 +37,13 @@ pub(crate) enum Step {
     Repeat,
     /// Discard the error, and run them in smaller groups.
     Split,
-    /// The error is the result of the last message that ran. Run the others again.
+    /// Discard the error, and run the first message alone. If that works, the database refuses only to share.
+    TryAlone,
+    /// The message ran alone, so the error is its result.
     Report,
+    /// The last message that ran may have written outside the transaction, so it cannot run again, and the error is its
+    /// result. Run the others again.
+    ReportExposed,
     /// The same, but the result is withdrawn if the earlier messages then fail, since they may have caused it.
     ReportProvisionally,
     /// Give [`BatchInterrupted`](crate::Error::BatchInterrupted) to this many messages, the last that ran.
@@ -50,13 +57,15 @@ pub(crate) enum Step {
 /// `repeats` says how often these messages have been repeated already.
 pub(crate) fn next_step(sharing: Sharing, ending: Ending, repeats: u32) -> Step {
     match (ending, sharing) {
-        (Ending::Outage, _) => Step::Abort,
+        (Ending::Outage, _) | (Ending::Refused, Sharing::Alone) => Step::Abort,
+        (Ending::Refused, _) => Step::TryAlone,
         (Ending::CommittedEarly, _) => Step::FailClaimed,
-        (Ending::EndedEarly { exposed }, _) if exposed > 1 => Step::FailExposed(exposed),
+        (Ending::EndedEarly { exposed: 1 }, _) => Step::ReportExposed,
+        (Ending::EndedEarly { exposed }, _) => Step::FailExposed(exposed),
         (Ending::Undone, _) => Step::ReportProvisionally,
         (Ending::Conflict, _) if repeats < MAX_REPEATS => Step::Repeat,
         (Ending::PossibleDeadlock, _) if repeats == 0 => Step::Repeat,
-        (Ending::EndedEarly { .. }, _) | (_, Sharing::Alone) => Step::Report,
+        (_, Sharing::Alone) => Step::Report,
         _ => Step::Split,
     }
 }

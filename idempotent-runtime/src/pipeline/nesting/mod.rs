@@ -12,6 +12,6 @@ mod running;
 
 #[cfg(feature = "testing")]
 pub(crate) use self::breakpoint::{BREAKPOINT, breakpoint};
-pub(crate) use self::frame::{Frame, Witness, reported_index};
+pub(crate) use self::frame::{Frame, Witness, count_joins, reported_index};
 pub(super) use self::open_join::OpenJoin;
 pub(crate) use self::running::Running;

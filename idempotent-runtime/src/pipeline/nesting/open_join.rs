@@ -1,6 +1,7 @@
 //! Keeps track of a joined delivery until it has ended.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::frame::{Frame, Witness};
 use crate::store::interface::Owner;
@@ -9,15 +10,30 @@ use crate::store::interface::Owner;
 pub(crate) struct OpenJoin {
     /// The handler whose transaction it joined, or `None` if the application commits.
     owner: Option<Arc<Frame>>,
+    /// The outermost handler in the same transaction, which may be this delivery's own.
+    outermost: Arc<Frame>,
+    /// Differs from that of every other unfinished delivery in the transaction.
+    number: usize,
     consumer: &'static str,
     token: i64,
     has_returned: bool,
 }
 
 impl OpenJoin {
-    pub(crate) fn new(frame: &Frame, consumer: &'static str, token: i64) -> Self {
+    pub(crate) fn new(frame: &Arc<Frame>, consumer: &'static str, token: i64) -> Self {
         let owner = frame.enclosing().next().cloned();
-        Self { owner, consumer, token, has_returned: false }
+        let outermost = Arc::clone(frame.enclosing().last().unwrap_or(frame));
+        outermost.joins.fetch_add(1, Ordering::Relaxed);
+        let number = outermost.last_number.fetch_add(1, Ordering::Relaxed) + 1;
+        Self { owner, outermost, number, consumer, token, has_returned: false }
+    }
+
+    /// Returns the name of the delivery's savepoint.
+    ///
+    /// Nested deliveries must never replace or end each other's savepoints. But a name is used again once it is free,
+    /// because a server keeps statistics for each distinct statement, and new names would evict the application's.
+    pub(crate) fn savepoint_name(&self) -> String {
+        format!("idempotent_join_{}", self.number)
     }
 
     pub(crate) fn owner(&self) -> Owner {
@@ -41,6 +57,7 @@ impl OpenJoin {
     /// Records that the caller gets a result.
     pub(crate) fn close(mut self) {
         self.has_returned = true;
+        self.outermost.last_number.store(self.number - 1, Ordering::Relaxed);
     }
 }
 

@@ -6,7 +6,7 @@ use sqlx::{MySql, MySqlConnection};
 
 use super::sql::literal;
 use crate::options::Isolation;
-use crate::store::batch::{BatchStore, Boundaries, Checking};
+use crate::store::batch::{BatchStore, Boundaries, Checking, Reason};
 use crate::store::interface::{BeginOptions, Server};
 use crate::store::request::{execute, fetch_last_value};
 
@@ -25,12 +25,15 @@ impl BatchStore for MySql {
             "SET @idempotent_lock = concat('idempotent_', crc32(database()), '_', crc32({consumer}));
             SELECT get_lock(@idempotent_lock, if(version() LIKE '%MariaDB%', {seconds}, ceil({seconds})))"
         );
-        Ok(fetch_last_value::<Self>(connection, &sql).await? == "1")
+        match fetch_last_value::<Self>(connection, &sql).await {
+            Err(sqlx::Error::Database(_)) => Ok(false),
+            reply => Ok(reply? == "1"),
+        }
     }
 
-    async fn share(connection: &mut MySqlConnection, _checking: Checking) -> sqlx::Result<Option<Boundaries>> {
+    async fn share(connection: &mut MySqlConnection, _checking: Checking) -> sqlx::Result<Result<Boundaries, Reason>> {
         execute::<Self>(connection, LIMIT_WAIT).await?;
-        Ok(Some(Boundaries { after_all: RESTORE_WAIT.to_owned(), ..Boundaries::default() }))
+        Ok(Ok(Boundaries { after_each: None, after_all: RESTORE_WAIT.to_owned() }))
     }
 }
 

@@ -60,9 +60,9 @@ impl Store for Postgres {
         Ok((transaction, Some(Inserted { tokens: vec![claim.token], scope: Some(scope) })))
     }
 
-    /// Does nothing: dropping the transaction has queued a ROLLBACK, and PostgreSQL flushes a commit before showing it.
-    async fn end_skipped(_: &mut PgConnection, _: Server, _: Option<NewClaim<'_>>) -> sqlx::Result<bool> {
-        Ok(true)
+    /// Sends the ROLLBACK that dropping the transaction has queued. PostgreSQL flushes a commit before showing it.
+    async fn end_skipped(connection: &mut PgConnection, _: Server, _: Option<NewClaim<'_>>) -> sqlx::Result<bool> {
+        connection.flush().await.map(|()| true)
     }
 
     async fn recover(connection: &mut PgConnection, _condition: Condition) -> bool {

@@ -12,12 +12,23 @@
 /// first. By then sqlx's rollbacks have made the transaction usable again.
 pub(super) const SPARE_LEVELS: usize = 2;
 
-/// Precedes the spare levels. It gives every rollback of sqlx a savepoint to find, and a cursor that shows when one did.
+/// Replaces the savepoints of the spare levels, and fails unless sqlx has given them the names that this file relies on.
+///
+/// The three savepoints below the new ones give every rollback of sqlx one to find, and the cursor shows when one did.
 pub(super) const BEGIN_GROUP: &str = "
+    RELEASE _sqlx_savepoint_2;
+    RELEASE _sqlx_savepoint_1;
     SAVEPOINT _sqlx_savepoint_1;
     SAVEPOINT _sqlx_savepoint_2;
     SAVEPOINT _sqlx_savepoint_3;
+    SAVEPOINT _sqlx_savepoint_1;
+    SAVEPOINT _sqlx_savepoint_2;
     DECLARE idempotent_group NO SCROLL CURSOR FOR SELECT";
+
+/// An open subtransaction holds one of these locks from the first write inside it. Six belong to the transaction and to
+/// [`BEGIN_GROUP`].
+pub(super) const COUNT_SAVEPOINTS: &str = "
+    SELECT greatest(count(*) - 6, 0) FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'transactionid'";
 
 /// Fails if a message has rolled back beyond its own start, because that closes the cursor.
 pub(super) const CHECK_MESSAGE: &str = "
@@ -27,14 +38,12 @@ pub(super) const CHECK_MESSAGE: &str = "
 /// Fails if a message has rolled back to the start of the group, or has left a savepoint.
 ///
 /// If none was left, the releases find the savepoints of [`BEGIN_GROUP`] and end every subtransaction.
-/// `pg_export_snapshot` is called only because it fails in a subtransaction.
+/// `pg_export_snapshot` is called only because it fails in a subtransaction. The last two statements give sqlx the
+/// savepoints that it will release.
 pub(super) const CHECK_GROUP: &str = "
     CLOSE idempotent_group;
     RELEASE _sqlx_savepoint_3;
     RELEASE _sqlx_savepoint_1;
-    SELECT pg_export_snapshot()";
-
-/// Gives the spare levels new savepoints, so that rolling them back undoes nothing.
-pub(super) const EMPTY_SPARE_LEVELS: &str = "
+    SELECT pg_export_snapshot();
     SAVEPOINT _sqlx_savepoint_1;
     SAVEPOINT _sqlx_savepoint_2";

@@ -1,0 +1,46 @@
+//! A body that waits for its own batch's locks, on a connection that the batch knows nothing about.
+
+use std::time::Duration;
+
+use idempotent_runtime::{Claim, deliver_batch};
+use sqlx::Executor as _;
+use tokio::time::timeout;
+
+use crate::suite::batch::{labels, reasons_for_not_sharing};
+use crate::suite::harness::{World, record};
+use crate::suite::log;
+
+const UPDATE: &str = "UPDATE counters SET calls = calls + 1 WHERE id = 1";
+
+/// Each body calls a service that updates a row, and then runs `statement` on that row itself.
+async fn assert_finishes(statement: &'static str) {
+    let world = World::new().await;
+    world.run("CREATE TABLE counters (id int PRIMARY KEY, calls int); INSERT INTO counters VALUES (1, 0)").await;
+    log::start();
+    for call in 0..2 {
+        let claims = (0..3).map(|index| Claim::new("tests", (call, index)));
+        let batch = deliver_batch(&world.pool, claims, async |tx, _| {
+            world.pool.execute(UPDATE).await?;
+            tx.execute(statement).await?;
+            record(tx, "m").await
+        });
+        // InnoDB would end the service's wait by itself after 50 seconds.
+        let results = timeout(Duration::from_secs(40), Box::pin(batch)).await.expect("the batch stalled");
+        assert_eq!(labels(&results.unwrap()), ["processed"; 3]);
+    }
+    assert_eq!(world.effects().await, 6);
+    world.assert_pool_is_healthy("after a cancelled body").await;
+    if statement == UPDATE {
+        assert_eq!(reasons_for_not_sharing("was cancelled after 2 seconds"), 1, "{}", log::text());
+    }
+}
+
+#[tokio::test]
+async fn body_updates_a_row_that_its_service_updates() {
+    assert_finishes(UPDATE).await;
+}
+
+#[tokio::test]
+async fn body_reads_a_row_that_its_service_updates() {
+    assert_finishes("SELECT calls FROM counters WHERE id = 1").await;
+}

@@ -161,9 +161,8 @@ async fn run_migration<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) -> s
     let server = with_timeout(DB::identify(guard.connection())).await?;
     let session =
         with_timeout(fetch_text::<DB>(guard.connection(), &DB::begin_migration(server))).await?.concat().pop();
-    while_active(pool, session, apply_and_commit::<DB>(guard.connection(), server, schema)).await?;
-    guard.release();
-    Ok(())
+    let applied = while_active(pool, session, apply_and_commit::<DB>(guard.connection(), server, schema)).await;
+    guard.finish(applied).await
 }
 
 async fn apply_and_commit<DB: Database>(

@@ -56,9 +56,8 @@ pub async fn purge<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<u64> {
 }
 
 async fn delete_batch<DB: Database>(mut guard: ConnectionGuard<DB>, cursor: &mut PurgeCursor) -> sqlx::Result<u64> {
-    let deleted = with_timeout(DB::purge_batch(guard.connection(), cursor)).await?;
-    guard.release();
-    Ok(deleted)
+    let deleted = with_timeout(DB::purge_batch(guard.connection(), cursor)).await;
+    guard.finish(deleted).await
 }
 
 /// Calls [`purge`] at an interval, until the pool is closed.

@@ -100,7 +100,7 @@ impl<'p, DB: BatchStore> Attempts<'p, DB> {
         let limit = self.remaining_wait().min(affordable_lock_wait(self.pool));
         let (connection, cleanup) = self.guard.insert(guard).split();
         self.server = identify(self.pool, connection).await?;
-        delivery.frame = Some(Frame::new(connection));
+        let _ = delivery.frame.insert(Frame::new(connection)).server.set(self.server);
 
         if let (Some(wait), Some(unlock)) = (delivery.batch_lock_wait, DB::UNLOCK) {
             cleanup.unlock = Some(unlock);
@@ -143,11 +143,7 @@ impl<'p, DB: BatchStore> Attempts<'p, DB> {
                 ended => ended,
             },
         };
-        if ended.is_ok() {
-            guard.set_condition(Condition::Clean);
-        }
-        guard.clean_up().await;
-        ended.map(|_| Next::Skip)
+        guard.finish(ended).await.map(|_| Next::Skip)
     }
 
     /// Releases the connection of an attempt whose handler has run.

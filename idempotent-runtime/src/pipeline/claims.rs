@@ -14,6 +14,9 @@ pub(super) async fn insert<DB: Store>(
     delivery: &Delivery<'_>,
     lock_wait: LockWait,
 ) -> sqlx::Result<Inserted> {
+    if let Some(claim) = delivery.lone_claim() {
+        return with_timeout(DB::insert_lone_claim(connection, claim, lock_wait)).await;
+    }
     let mut rows: Vec<NewClaim<'_>> =
         (0..delivery.claims.len()).filter_map(|index| delivery.claim_row(index)).collect();
     // Sorted, so that two batches with the same keys cannot deadlock.
@@ -25,6 +28,7 @@ pub(super) async fn insert<DB: Store>(
         let inserted = with_timeout(DB::insert_claims(connection, chunk, lock_wait)).await?;
         all.tokens.extend(inserted.tokens);
         all.scope = inserted.scope.or(all.scope);
+        all.now = inserted.now;
     }
     Ok(all)
 }
@@ -48,7 +52,7 @@ pub(super) async fn decide<DB: Store>(
 
     duplicates::compare_with_stored::<DB>(connection, delivery).await?;
     sequence::decide_in_input_order::<DB>(connection, delivery, lock_wait).await?;
-    expiry::check_timestamps::<DB>(connection, delivery).await?;
+    expiry::check_timestamps::<DB>(connection, delivery, inserted.now).await?;
     delivery.handler_start = Some(Instant::now());
     Ok(())
 }

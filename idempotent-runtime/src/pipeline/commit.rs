@@ -140,7 +140,7 @@ pub(super) fn log_early_end(connection: &impl Connection, consumer: &str) {
 pub(super) async fn prepare_commit<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &Delivery<'_>,
-) -> sqlx::Result<Option<&'static str>> {
+) -> sqlx::Result<Option<String>> {
     #[cfg(feature = "testing")]
     super::nesting::breakpoint().await;
     reject_unfinished_joins::<DB>(connection, delivery).await?;

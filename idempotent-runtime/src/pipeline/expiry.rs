@@ -10,14 +10,21 @@ use crate::store::timeout::with_timeout;
 const MAX_CLOCK_SKEW: i64 = 24 * 60 * 60 * 1_000_000;
 
 /// Fails if a message that would run is too old, or would move its entity far into the future.
+///
+/// The clock must be read after the claims were inserted. A claim that a purge deleted before that has then expired by
+/// this reading too.
 pub(super) async fn check_timestamps<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &mut Delivery<'_>,
+    claimed_at: Option<i64>,
 ) -> sqlx::Result<()> {
     if delivery.new_messages().all(|index| delivery.claims[index].occurred_at.is_none()) {
         return Ok(());
     }
-    let now = with_timeout(DB::now(connection)).await?;
+    let now = match claimed_at {
+        Some(time) => time,
+        None => with_timeout(DB::now(connection)).await?,
+    };
     for index in delivery.new_messages().collect::<Vec<_>>() {
         check_timestamp(&delivery.claims[index], now).inspect_err(|_| delivery.rejected = Some(index))?;
     }

@@ -3,6 +3,8 @@
 //! A savepoint takes the place of both the transaction and its sentinel. It is plain SQL, because sqlx rolls back the
 //! outer transaction if a nested `begin()` is cancelled.
 
+use std::sync::Arc;
+
 use tokio::time::Instant;
 
 use super::claims;
@@ -38,12 +40,13 @@ pub(crate) async fn claim_in_savepoint<DB: Store>(
 
     let frame = Frame::new(connection);
     let join = OpenJoin::new(&frame, delivery.consumer(), delivery.token);
-    delivery.frame = Some(frame);
+    delivery.frame = Some(Arc::clone(&frame));
     let result = claim_with_retries::<DB>(connection, delivery, &join).await;
     let Ok(Some(savepoint)) = result else {
         join.close();
         return result.map(|_| None);
     };
+    let _ = frame.server.set(savepoint.server);
     join.enter(|| delivery.new_messages().next().map(|index| witness(delivery, &savepoint, index)));
     Ok(Some(Joined { savepoint, join }))
 }

@@ -47,11 +47,6 @@ impl<DB: Store> ConnectionGuard<DB> {
         (connection, &mut self.cleanup)
     }
 
-    /// Returns the connection to the pool as it is.
-    pub(crate) fn release(mut self) {
-        self.cleanup.condition = Condition::Clean;
-    }
-
     /// Returns whether `error` came from a dead connection, in which case another connection may work.
     pub(crate) async fn is_dead(&mut self, error: &sqlx::Error) -> bool {
         if DB::classify(error) != ErrorClass::Unknown {
@@ -73,6 +68,15 @@ impl<DB: Store> ConnectionGuard<DB> {
         if let Some(task) = self.spawn_cleanup() {
             let _ = task.await;
         }
+    }
+
+    /// Passes on the result of the connection's last request. The connection is clean if that succeeded.
+    pub(crate) async fn finish<T>(mut self, result: sqlx::Result<T>) -> sqlx::Result<T> {
+        if result.is_ok() {
+            self.cleanup.condition = Condition::Clean;
+        }
+        self.clean_up().await;
+        result
     }
 
     fn spawn_cleanup(&mut self) -> Option<JoinHandle<()>> {
@@ -122,16 +126,8 @@ pub(crate) async fn read<DB: Store, T>(
             transaction.rollback().await.map(|()| value)
         };
         match with_timeout(result).await {
-            Ok(value) => {
-                guard.release();
-                return Ok(value);
-            }
-            Err(error) => {
-                if start.elapsed() > RETRY_TIMEOUT || !guard.is_dead(&error).await {
-                    guard.clean_up().await;
-                    return Err(error);
-                }
-            }
+            Err(error) if start.elapsed() <= RETRY_TIMEOUT && guard.is_dead(&error).await => {}
+            result => return guard.finish(result).await,
         }
     }
 }

@@ -64,8 +64,8 @@ pub(crate) enum Condition {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Owner {
     Application,
-    /// Another delivery, which needs [`Savepoint::find_hidden_work`].
-    Handler,
+    /// Another delivery, which knows the server and needs [`Savepoint::find_hidden_work`].
+    Handler(Server),
 }
 
 /// The savepoint of a joined delivery.
@@ -84,6 +84,8 @@ pub(crate) struct Inserted {
     /// The tokens of the claims that did not exist yet.
     pub(crate) tokens: Vec<i64>,
     pub(crate) scope: Option<Scope>,
+    /// The database's clock after the insert, in microseconds since 1970, if the request could return it.
+    pub(crate) now: Option<i64>,
 }
 
 /// The PostgreSQL settings under which claims were inserted. A handler may change them with `SET LOCAL`.
@@ -159,6 +161,15 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
         lock_wait: LockWait,
     ) -> impl Reply<Inserted>;
 
+    /// Inserts a delivery's only claim. Unless it is new, the caller rolls back, which may restore a setting.
+    fn insert_lone_claim(
+        connection: &mut Self::Connection,
+        claim: NewClaim<'_>,
+        lock_wait: LockWait,
+    ) -> impl Reply<Inserted> {
+        async move { Self::insert_claims(connection, &[claim], lock_wait).await }
+    }
+
     /// Reads a claim without waiting for other transactions.
     fn fetch_claim(connection: &mut Self::Connection, claim: PrimaryKey<'_>) -> impl Reply<Option<StoredClaim>> {
         async move { Ok(Self::fetch_duplicates(connection, &[claim]).await?.pop()) }
@@ -174,7 +185,7 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
         connection: &mut Self::Connection,
         values: &[NewValue<'_>],
         scope: Option<&Scope>,
-    ) -> impl Reply<Option<&'static str>>;
+    ) -> impl Reply<Option<String>>;
 
     /// Inserts or locks positions in order, and returns the rows that [`OnConflict`] promises, in any order.
     fn upsert_positions(

@@ -94,7 +94,7 @@ impl StoredClaim {
 /// A value to store with a claim, for replay.
 pub(crate) struct NewValue<'a> {
     pub(crate) primary_key: PrimaryKey<'a>,
-    /// The claim's token. If the transaction was lost, this keeps the value out of another delivery's claim.
+    /// The claim's token. Where a statement could outlive a lost transaction, this keeps the value out of another delivery's claim.
     pub(crate) token: i64,
     pub(crate) json: &'a str,
 }

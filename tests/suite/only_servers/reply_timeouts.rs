@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use idempotent_runtime::{Disposition, deliver_each, replay};
+use idempotent_runtime::{Claim, Disposition, deliver, deliver_each, replay};
 use servers::{Cut, Proxy};
 use sqlx::pool::PoolOptions;
 use tokio::time::{advance, pause, resume, sleep, timeout};
@@ -32,12 +32,19 @@ async fn assert_times_out<T>(text: &'static str, call: impl AsyncFnOnce(&sqlx::P
 
 #[tokio::test]
 async fn claiming_a_batch_times_out() {
-    let clock = if <Db as sqlx::Database>::NAME == "MySQL" { "TIMESTAMPDIFF" } else { "extract(epoch" };
-    for text in ["idempotent_claim", "INTO processed_messages ", "processed_messages_positions", "DELETE", clock] {
+    for text in ["idempotent_claim", "INTO processed_messages ", "processed_messages_positions", "DELETE"] {
         let message = |key| (claim(key).sequence("entity", 1).occurred_at(SystemTime::now()), ());
         let messages = vec![message("new"), message("stale")];
         assert_times_out(text, async |pool| deliver_each(pool, messages, async |_, _| Ok(())).await).await;
     }
+}
+
+/// Without a key, no claim is inserted that could return the time.
+#[tokio::test]
+async fn reading_the_clock_times_out() {
+    let clock = if <Db as sqlx::Database>::NAME == "MySQL" { "TIMESTAMPDIFF" } else { "extract(epoch" };
+    let claim = Claim::in_sequence("tests", "entity", 1).unwrap().occurred_at(SystemTime::now());
+    assert_times_out(clock, async |pool| deliver(pool, &claim, async |_| Ok(())).await).await;
 }
 
 #[tokio::test]

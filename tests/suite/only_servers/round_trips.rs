@@ -80,7 +80,7 @@ async fn limits(world: &World) -> [usize; 9] {
     } else {
         let is_citus = world.number("SELECT count(current_setting('citus.version', true))").await == 1;
         // Citus needs two more for each statement whose wait is limited.
-        if is_citus { [7, 7, 8, 8, 7, 7, 8, 7, 10] } else { [5, 5, 6, 6, 5, 5, 6, 5, 6] }
+        if is_citus { [7, 7, 8, 7, 7, 7, 8, 7, 10] } else { [5, 5, 6, 5, 5, 5, 6, 5, 6] }
     }
 }
 

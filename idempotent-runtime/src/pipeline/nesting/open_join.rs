@@ -37,7 +37,7 @@ impl OpenJoin {
     }
 
     pub(crate) fn owner(&self) -> Owner {
-        if self.owner.is_some() { Owner::Handler } else { Owner::Application }
+        self.owner.as_ref().and_then(|owner| owner.server.get().copied()).map_or(Owner::Application, Owner::Handler)
     }
 
     /// Writes the entry in the owner's frame.

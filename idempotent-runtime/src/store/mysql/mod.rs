@@ -69,7 +69,7 @@ impl Store for MySql {
             }
         };
         let transaction = connection.begin_with(AssertSqlSafe(sql)).await?;
-        Ok((transaction, options.claim.map(|claim| Inserted { tokens: vec![claim.token], scope: None })))
+        Ok((transaction, options.claim.map(|claim| Inserted { tokens: vec![claim.token], ..Inserted::default() })))
     }
 
     async fn end_skipped(
@@ -125,7 +125,7 @@ impl Store for MySql {
         let rows = fetch_bounded(connection, &sql::insert_claims(claims), lock_wait).await?;
         let count: i64 = rows.first().ok_or(sqlx::Error::RowNotFound)?.try_get(0)?;
         if usize::try_from(count) == Ok(claims.len()) {
-            return Ok(Inserted { tokens: claims.iter().map(|claim| claim.token).collect(), scope: None });
+            return Ok(Inserted { tokens: claims.iter().map(|claim| claim.token).collect(), ..Inserted::default() });
         }
 
         // IGNORE also hides other errors, so a skipped row counts as a duplicate only if it exists.
@@ -166,7 +166,7 @@ impl Store for MySql {
         connection: &mut MySqlConnection,
         values: &[NewValue<'_>],
         _scope: Option<&Scope>,
-    ) -> sqlx::Result<Option<&'static str>> {
+    ) -> sqlx::Result<Option<String>> {
         for NewValue { primary_key: key, token, json } in values {
             let query = sqlx::query(sql::STORE_VALUE).bind(json).bind(key.consumer).bind(key.sender).bind(key.name);
             query.bind(token).execute(&mut *connection).await?;

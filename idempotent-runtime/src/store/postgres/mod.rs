@@ -14,6 +14,7 @@ mod schema;
 mod sql;
 mod values;
 
+use sqlx::postgres::PgRow;
 use sqlx::{AssertSqlSafe, Connection as _, FromRow, PgConnection, PgTransaction, Postgres, Row as _};
 
 use self::bind::{bind_claim, bind_claims, bind_key, bind_positions, query_by_keys};
@@ -21,7 +22,7 @@ use self::lock_wait::{bounded_query, fetch_bounded};
 use super::errors::{ErrorClass, ErrorCodes as _};
 use super::interface::{BeginOptions, Condition, Inserted, LockWait, Owner, Savepoint, Scope, Server, Store};
 use super::purge::PurgeCursor;
-use super::request::{RawValue, execute_checked, fetch_last_value, raw_values};
+use super::request::{RawValue, execute, execute_checked, fetch_last_value, raw_values};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
 
@@ -48,16 +49,7 @@ impl Store for Postgres {
             Some(level) => format!("BEGIN ISOLATION LEVEL {}; {DECLARE_SENTINEL}", level.as_sql()),
             None => format!("BEGIN; {DECLARE_SENTINEL}"),
         };
-        let mut transaction = connection.begin_with(AssertSqlSafe(sql)).await?;
-        let Some(claim) = options.claim.filter(|_| options.lock_wait.server != Server::Citus) else {
-            return Ok((transaction, None));
-        };
-        let query = bind_claim(bounded_query(sql::INSERT_FIRST_CLAIM, options.lock_wait), &claim);
-        let Some(row) = query.fetch_optional(&mut *transaction).await? else {
-            return Ok((transaction, Some(Inserted::default())));
-        };
-        let scope = Scope { role: row.try_get(0)?, search_path: row.try_get(1)? };
-        Ok((transaction, Some(Inserted { tokens: vec![claim.token], scope: Some(scope) })))
+        Ok((connection.begin_with(AssertSqlSafe(sql)).await?, None))
     }
 
     /// Sends the ROLLBACK that dropping the transaction has queued. PostgreSQL flushes a commit before showing it.
@@ -77,17 +69,23 @@ impl Store for Postgres {
         name: &str,
         owner: Owner,
     ) -> sqlx::Result<Option<Savepoint>> {
-        let mut create = format!("SAVEPOINT {name}");
-        let mut release = format!("RELEASE SAVEPOINT {name}");
-        let mut find_hidden_work = None;
-        if owner == Owner::Handler {
+        let create = format!("SAVEPOINT {name}");
+        let release = format!("RELEASE SAVEPOINT {name}");
+        let savepoint = match owner {
+            Owner::Application => {
+                let version = fetch_last_value::<Self>(connection, &format!("{create}; {}", citus::VERSION)).await;
+                version.map(|version| Savepoint { server: citus::server(&version), release, find_hidden_work: None })
+            }
             // Unlike the savepoint, a cursor outlives the release of an outer savepoint. A rollback closes it.
-            create = format!("{create}; DECLARE {name} NO SCROLL CURSOR FOR SELECT");
-            release = format!("CLOSE {name}; {release}");
-            find_hidden_work = Some(format!("SELECT 1 FROM pg_cursors WHERE name = '{name}'"));
-        }
-        match fetch_last_value::<Self>(connection, &format!("{create}; {}", citus::VERSION)).await {
-            Ok(version) => Ok(Some(Savepoint { server: citus::server(&version), release, find_hidden_work })),
+            Owner::Handler(server) => {
+                let created =
+                    execute::<Self>(connection, &format!("{create}; DECLARE {name} NO SCROLL CURSOR FOR SELECT")).await;
+                let find_hidden_work = Some(format!("SELECT 1 FROM pg_cursors WHERE name = '{name}'"));
+                created.map(|()| Savepoint { server, release: format!("CLOSE {name}; {release}"), find_hidden_work })
+            }
+        };
+        match savepoint {
+            Ok(savepoint) => Ok(Some(savepoint)),
             Err(error) => match Self::classify(&error) {
                 ErrorClass::NoTransaction | ErrorClass::TransactionAborted => Ok(None),
                 _ => Err(error),
@@ -102,8 +100,22 @@ impl Store for Postgres {
     ) -> sqlx::Result<Inserted> {
         let query = bind_claims(bounded_query(sql::INSERT_CLAIMS, lock_wait), claims);
         let row = fetch_bounded(connection, query, lock_wait).await?.pop().ok_or(sqlx::Error::RowNotFound)?;
-        let scope = Scope { role: row.try_get("role")?, search_path: row.try_get("search_path")? };
-        Ok(Inserted { tokens: row.try_get("tokens")?, scope: Some(scope) })
+        read_inserted(&row, row.try_get("tokens")?)
+    }
+
+    async fn insert_lone_claim(
+        connection: &mut PgConnection,
+        claim: NewClaim<'_>,
+        lock_wait: LockWait,
+    ) -> sqlx::Result<Inserted> {
+        if lock_wait.server == Server::Citus {
+            return Self::insert_claims(connection, &[claim], lock_wait).await;
+        }
+        let query = bind_claim(bounded_query(sql::INSERT_LONE_CLAIM, lock_wait), &claim);
+        match query.fetch_optional(connection).await? {
+            Some(row) => read_inserted(&row, vec![claim.token]),
+            None => Ok(Inserted::default()),
+        }
     }
 
     async fn fetch_duplicates(
@@ -126,7 +138,7 @@ impl Store for Postgres {
         connection: &mut PgConnection,
         values: &[NewValue<'_>],
         scope: Option<&Scope>,
-    ) -> sqlx::Result<Option<&'static str>> {
+    ) -> sqlx::Result<Option<String>> {
         values::stage(connection, values, scope).await.map(Some)
     }
 
@@ -165,4 +177,14 @@ impl Store for Postgres {
     async fn fetch_raw(connection: &mut PgConnection, sql: &str) -> sqlx::Result<Vec<Vec<RawValue>>> {
         sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(connection).await?.iter().map(raw_values::<_, String>).collect()
     }
+}
+
+/// Reads the columns that both statements for inserting claims return.
+fn read_inserted(row: &PgRow, tokens: Vec<i64>) -> sqlx::Result<Inserted> {
+    /// The protocol sends a time as microseconds since 2000, which saves the server a conversion.
+    const YEAR_2000: i64 = 946_684_800 * 1_000_000;
+
+    let scope = Scope { role: row.try_get("role")?, search_path: row.try_get("search_path")? };
+    let now = YEAR_2000 + row.try_get_unchecked::<i64, _>("now")?;
+    Ok(Inserted { tokens, scope: Some(scope), now: Some(now) })
 }

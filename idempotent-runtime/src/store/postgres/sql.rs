@@ -10,18 +10,18 @@
 use crate::store::rows::Table;
 use crate::store::upsert::OnConflict;
 
-/// Inserts the only claim of a new transaction, and waits at most `$1` for it. `greatest` ignores a NULL `occurred_at`.
+/// Inserts the only claim of a delivery, and waits at most `$1` for it. `greatest` ignores a NULL `occurred_at`.
 ///
 /// The CTE and the arrays of [`INSERT_CLAIMS`] would slow every single delivery. This needs no CTE, because it restores
 /// `lock_timeout` only if it inserts the row. After a duplicate, the rollback does that.
-pub(super) const INSERT_FIRST_CLAIM: &str = "
+pub(super) const INSERT_LONE_CLAIM: &str = "
     INSERT INTO processed_messages (consumer, sender, key, token, fingerprint, expires_at)
     SELECT $2, $3, $4, $5, $6,
         greatest(clock_timestamp(), timestamptz 'epoch' + $7 * interval '1 microsecond') + $8 * interval '1 microsecond'
     WHERE set_config('idempotent.lock_timeout', current_setting('lock_timeout'), true)
         || set_config('lock_timeout', $1, true) IS NOT NULL
     ON CONFLICT (consumer, sender, key) DO NOTHING
-    RETURNING current_setting('role'), current_setting('search_path'),
+    RETURNING current_setting('role') AS role, current_setting('search_path') AS search_path, clock_timestamp() AS now,
         set_config('lock_timeout', current_setting('idempotent.lock_timeout'), true)";
 
 /// Inserts the claims that do not exist.
@@ -38,7 +38,8 @@ pub(super) const INSERT_CLAIMS: &str = "
         ARRAY(SELECT token FROM written) AS tokens,
         set_config('lock_timeout', previous, true),
         current_setting('role') AS role,
-        current_setting('search_path') AS search_path
+        current_setting('search_path') AS search_path,
+        clock_timestamp() AS now
     FROM current_setting('lock_timeout') AS previous";
 
 pub(super) const FETCH_CLAIM: &str = "

@@ -18,7 +18,7 @@ use self::errors::{SQLITE_ERROR, primary_code};
 use self::sql::cacheable_chunks;
 use super::interface::{BeginOptions, Condition, Inserted, LockWait, Owner, Savepoint, Scope, Server, Store};
 use super::purge::PurgeCursor;
-use super::request::{RawValue, execute_checked, raw_values};
+use super::request::{RawValue, raw_values};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
 use super::upsert::OnConflict;
 
@@ -64,9 +64,12 @@ impl Store for Sqlite {
     }
 
     async fn recover(connection: &mut SqliteConnection, _condition: Condition) -> bool {
-        // Beginning and dropping a transaction resets sqlx's count of levels.
-        execute_checked::<Self>(connection, Self::RESET_TRANSACTION).await.is_ok()
-            && connection.begin().await.is_ok()
+        // This fails if the transaction has ended already. The application's hooks then see no second rollback.
+        let _ = connection.execute("ROLLBACK").await;
+        // Beginning a transaction resets sqlx's count of levels, and committing an empty one calls no hook.
+        let reset_levels = async { connection.begin().await?.commit().await };
+        reset_levels.await.is_ok()
+            && !connection.is_in_transaction()
             && matches!(sqlx::query_scalar("PRAGMA query_only").fetch_one(connection).await, Ok(false))
     }
 
@@ -135,7 +138,7 @@ impl Store for Sqlite {
         connection: &mut SqliteConnection,
         values: &[NewValue<'_>],
         _scope: Option<&Scope>,
-    ) -> sqlx::Result<Option<&'static str>> {
+    ) -> sqlx::Result<Option<String>> {
         for NewValue { primary_key: key, token, json } in values {
             let query = sqlx::query(sql::STORE_VALUE).bind(json).bind(key.consumer).bind(key.sender).bind(key.name);
             query.bind(token).execute(&mut *connection).await?;

@@ -21,8 +21,8 @@ const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// that another transaction has locked is left for the next call.
 ///
 /// On a server, a batch has 500 claims, and continues where the last one ended. A dump or a long report keeps deleted
-/// claims in the index, but does not make the purge read them again and again. Among claims that share one expiry, as
-/// imported ones may, that takes larger batches: they double in size, up to 128,000.
+/// claims in the index, but the purge does not read them again. If many claims share one expiry, as imported ones may,
+/// a batch cannot start in the middle of them. Batches then double in size, up to 128,000 claims, except on Citus.
 ///
 /// # Errors
 ///

@@ -127,7 +127,7 @@ async fn fingerprints_in_the_format_of_earlier_releases_are_compared() {
     charge_cmd(&world.pool, "m", &ORIGINAL).await.unwrap();
     let stored: Vec<u8> = (0..64).step_by(2).map(|at| u8::from_str_radix(&STORED[at..at + 2], 16).unwrap()).collect();
     let mut update = QueryBuilder::<Db>::new("UPDATE processed_messages SET fingerprint = ");
-    update.push_bind(stored).build().execute(&world.pool).await.unwrap();
+    update.push_bind(stored).push(" /*! LIMIT 1 */").build().execute(&world.pool).await.unwrap();
     assert_mismatch(charge_cmd(&world.pool, "m", &ALTERED).await);
     assert!(!replays_with_warning(charge_cmd(&world.pool, "m", &ORIGINAL)).await);
 

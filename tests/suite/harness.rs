@@ -35,7 +35,7 @@ impl World {
     pub(crate) async fn with(options: PoolOptions<Db>) -> Self {
         let database = crate::database().await;
         let pool = options.connect(database.url()).await.unwrap();
-        let observer = PoolOptions::new().max_connections(1).connect(database.direct_url()).await.unwrap();
+        let observer = observer_options().max_connections(1).connect(database.direct_url()).await.unwrap();
         idempotent_runtime::migrate(&pool).await.unwrap();
         let citus = citus::DistributedDatabase::create(database.url()).await;
         let world = Self { pool, observer, database, _citus: citus };
@@ -84,6 +84,15 @@ impl World {
         transaction.commit().await.expect(context);
         assert_eq!(self.number("SELECT count(*) FROM effects WHERE id = 'next'").await, 2, "{context}");
         self.run("DELETE FROM effects WHERE id = 'next'").await;
+    }
+}
+
+/// The observer rewrites whole tables, which a server with `sql_safe_updates` would refuse.
+fn observer_options() -> PoolOptions<Db> {
+    if <Db as sqlx::Database>::NAME == "MySQL" {
+        beginning_with("SET sql_safe_updates = 0")
+    } else {
+        PoolOptions::new()
     }
 }
 

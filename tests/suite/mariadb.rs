@@ -45,10 +45,10 @@ pub(crate) const ERRORS: &[(&str, Disposition)] = &[
     ("CREATE TABLE IF NOT EXISTS plans (plan enum('free')); INSERT INTO plans VALUES ('added later')", Retry),
     ("INSERT INTO effects VALUES (repeat('a', 101))", DeadLetter),
     ("INSERT INTO parents VALUES ('2x')", Retry), // the same code as an unknown enum label
-    ("UPDATE exhausted SET body = '{'", DeadLetter),
+    ("UPDATE exhausted SET body = '{' WHERE id = 127", DeadLetter),
     ("INSERT INTO partitioned VALUES (1)", Retry),
     ("INSERT INTO exhausted (name) VALUES ('next')", Retry),
-    ("UPDATE exhausted SET id = id + 1", Retry),
+    ("UPDATE exhausted SET id = id + 1 WHERE id = 127", Retry),
     // The number decides, not the text.
     ("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 3819, MESSAGE_TEXT = 'Deadlock found'", DeadLetter),
     ("SIGNAL SQLSTATE '08S01' SET MYSQL_ERRNO = 1153, MESSAGE_TEXT = 'Data too long'", Retry),

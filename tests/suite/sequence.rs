@@ -146,7 +146,7 @@ async fn concurrent_messages_are_applied_in_order() {
             let claim = Claim::in_sequence("tests", "m", number).unwrap();
             deliver(&pool, &claim, async |tx| -> sqlx::Result<i64> {
                 let before = sqlx::query_scalar("SELECT number FROM latest").fetch_one(&mut **tx).await?;
-                let sql = format!("UPDATE latest SET number = {number}");
+                let sql = format!("UPDATE latest SET number = {number} /*! LIMIT 1 */");
                 sqlx::query(sqlx::AssertSqlSafe(sql)).execute(&mut **tx).await?;
                 Ok(before)
             })

@@ -55,7 +55,7 @@ async fn a_lock_timeout_is_transient() {
     world.run("CREATE TABLE accounts (id integer PRIMARY KEY, cents int)").await;
     world.run("INSERT INTO accounts VALUES (1, 0)").await;
     let mut holder = world.pool.begin().await.unwrap();
-    holder.execute("UPDATE accounts SET cents = 1").await.unwrap();
+    holder.execute("UPDATE accounts SET cents = 1 WHERE id = 1").await.unwrap();
     assert_classified(true, 503, async || world.pool.execute(crate::LOCK_ACCOUNTS_AT_ONCE).await.unwrap_err()).await;
 }
 

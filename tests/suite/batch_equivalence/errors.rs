@@ -7,7 +7,7 @@ use super::script::{INSERT_ORPHAN, Message, RESTOCK, VIOLATE_UNIQUE};
 #[tokio::test]
 async fn order_that_cannot_commit_leaves_the_last_item_to_the_next() {
     let comparison = Comparison::new(ForeignKey::Deferred).await;
-    for take in [TakeItem, Sql("UPDATE stock SET items = items - 1"), Join(1, vec![TakeItem])] {
+    for take in [TakeItem, Sql("UPDATE stock SET items = items - 1 /*! LIMIT 1 */"), Join(1, vec![TakeItem])] {
         for between in [0, 1, 5] {
             comparison.reset().await;
             let mut messages = vec![Message::new("broken", [take.clone(), Sql(INSERT_ORPHAN)])];

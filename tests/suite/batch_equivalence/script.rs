@@ -12,8 +12,9 @@ use crate::suite::harness::{Tx, claim, drop_after, record};
 /// Violates the foreign key, which may be deferred.
 pub(super) const INSERT_ORPHAN: &str = "INSERT INTO orders VALUES (404)";
 pub(super) const VIOLATE_UNIQUE: &str = "INSERT INTO customers VALUES (1)";
-pub(super) const VIOLATE_CHECK: &str = "UPDATE stock SET items = -1";
-pub(super) const RESTOCK: &str = "UPDATE stock SET items = items + 1";
+// Only MySQL and MariaDB read the `LIMIT`, which `sql_safe_updates` requires of a statement without a key.
+pub(super) const VIOLATE_CHECK: &str = "UPDATE stock SET items = -1 /*! LIMIT 1 */";
+pub(super) const RESTOCK: &str = "UPDATE stock SET items = items + 1 /*! LIMIT 1 */";
 
 #[derive(Clone, Debug)]
 pub(super) enum Step {
@@ -104,7 +105,7 @@ impl Message {
                 if fetch_number(tx, "SELECT items FROM stock").await? == 0 {
                     return Err(dead_letter(format!("{key} is sold out")));
                 }
-                tx.execute("UPDATE stock SET items = items - 1").await?;
+                tx.execute("UPDATE stock SET items = items - 1 /*! LIMIT 1 */").await?;
             }
             Step::Fail => return Err(io::Error::other(format!("{key} failed")).into()),
             Step::Reject => return Err(dead_letter(format!("{key} is malformed"))),

@@ -20,6 +20,7 @@ mod keys;
 mod links;
 mod markdown;
 mod moving;
+mod nested;
 mod pgbouncer;
 mod readme;
 mod runbook;

@@ -7,14 +7,14 @@ use std::{env, fs};
 
 use proc_macro2::{Group, Literal, TokenStream, TokenTree};
 use quote::ToTokens as _;
-use syn::{Item, Meta};
+use syn::{FnArg, Item, Meta};
 
 use crate::attribute::idempotent;
 
 #[test]
 fn expansions_match_their_snapshots() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/expand");
-    for name in ["function", "method", "alias", "options", "each", "join", "batch"] {
+    for name in ["function", "method", "alias", "options", "each", "join", "batch", "warnings"] {
         let source = fs::read_to_string(folder.join(format!("{name}.rs"))).expect(name);
         let expanded = expand(&source);
         let snapshot = folder.join(format!("{name}.expanded.rs"));
@@ -67,6 +67,7 @@ fn invalid_input_keeps_the_function_and_never_panics() {
         "async fn f(tx: &mut <A as B>::Transaction, pool: &PgPool) -> impl Future<Output = u8>;",
         "struct Message;",
         "",
+        "async fn f(tx: &mut PgConnection, event: E) -> R { let t = tx.begin().await?; m!(=> q.execute(), .fetch(x)); a::begin() }",
     ];
     for item in items.map(|item| item.parse::<TokenStream>().expect(item)) {
         for arguments in arguments.map(|arguments| arguments.parse().expect(arguments)) {
@@ -98,5 +99,52 @@ fn every_option_is_documented() {
         let arguments = format!(r#"key = "{{event.id}}", {option}"#);
         let expanded = idempotent(arguments.parse().unwrap(), item.parse().unwrap(), "shop").to_string();
         assert!(expanded.contains(expected), "{option}: {expanded}");
+    }
+}
+
+fn expand_text(arguments: &str, item: &str) -> String {
+    idempotent(arguments.parse().unwrap(), item.parse().unwrap(), "shop").to_string()
+}
+
+#[test]
+fn the_documentation_opens_with_the_identity_and_ends_with_escaping() {
+    let item = "async fn grant(tx: &mut PgConnection, event: &Event) -> sqlx::Result<()> {}";
+    let expanded = expand_text(r#"key = "{event.id}", replay, batch(name = "all", over = "event")"#, item);
+    let mut rest = expanded.as_str();
+    for text in [
+        r"# Idempotency\n\n- **Consumer**",
+        "**Sender**",
+        "**Key** `{event.id}`",
+        "[`Error::MissingKey`](::idempotent_runtime::Error::MissingKey)",
+        "**Retention**",
+        "[`Outcome`](::idempotent_runtime::Outcome)",
+        "**Replay**",
+        "percent-encoded",
+        "`?` alone discards the messages' errors",
+    ] {
+        rest = rest.split_once(text).unwrap_or_else(|| panic!("{text} is not next in {expanded}")).1;
+    }
+}
+
+#[test]
+fn rustdoc_sees_plain_names_above_another_attribute_macro() {
+    let item = "#[instrument(skip_all)] async fn grant(tx: &mut PgConnection, id: u8) -> sqlx::Result<()> {}";
+    let file = syn::parse_file(&expand_text(r#"key = "{id}""#, item)).unwrap();
+    let first_lines = file.items.iter().map(|item| {
+        let Item::Fn(function) = item else { panic!("not a function") };
+        let Some(FnArg::Typed(pool)) = function.sig.inputs.first() else { panic!("no parameter") };
+        format!("{} {}", function.attrs[0].meta.to_token_stream(), pool.pat.to_token_stream())
+    });
+    assert_eq!(first_lines.collect::<Vec<_>>(), ["cfg (doc) pool", "cfg (not (doc)) __pool"]);
+}
+
+/// Probes cost build time, so the usual ways to run a query must not get one.
+#[test]
+fn a_body_that_uses_only_its_transaction_gets_no_probe() {
+    for executor in ["&mut **tx", "&mut *tx", "tx", "tx.as_mut()"] {
+        let body = format!("query(SQL).bind(event.id).execute({executor}).await");
+        let item = format!("async fn grant(tx: &mut PgConnection, event: &Event) -> sqlx::Result<()> {{ {body} }}");
+        let expanded = expand_text(r#"key = "{event.id}", sender = "bank""#, &item);
+        assert!(!expanded.contains("probe") && !expanded.contains("check_types"), "{expanded}");
     }
 }

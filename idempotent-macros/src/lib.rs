@@ -1,8 +1,8 @@
 //! The macros of `idempotent-runtime`, which re-exports them. Depend on that crate instead of this one: the generated
 //! code uses its private items, and the two are released together.
 
-// Start reading at `attribute`, which runs the three stages `parse`, `validate` and `expand`. A stage imports only from
-// earlier stages and from `errors`, `runtime` and `syntax`.
+// Start reading at `attribute`, which runs the stages `parse`, `validate`, `warnings` and `expand`. A stage imports only
+// from earlier stages and from `errors`, `runtime` and `syntax`.
 mod attribute;
 mod errors;
 mod expand;
@@ -13,10 +13,13 @@ mod parse;
 mod runtime;
 mod syntax;
 mod validate;
+mod warnings;
 
 use proc_macro::TokenStream;
 
-#[doc = include_str!("idempotent.md")]
+// The first definition of a link's label wins, so `links.txt` redirects the page's links to rustdoc's pages. They are
+// URLs because this crate cannot name the items of the runtime, which depends on it.
+#[doc = concat!(include_str!("links.txt"), "\n", include_str!("idempotent.md"))]
 #[proc_macro_attribute]
 pub fn idempotent(options: TokenStream, item: TokenStream) -> TokenStream {
     let package = std::env::var("CARGO_PKG_NAME").unwrap_or_default();

@@ -17,6 +17,13 @@ impl Runtime {
         };
         self.to_token_stream().into_iter().map(relocate).collect()
     }
+
+    /// Returns the path for a link in documentation, or `None` if it starts with `$crate`, which rustdoc cannot resolve.
+    pub(crate) fn doc_path(&self) -> Option<String> {
+        let names = self.0.segments.iter().map(|segment| segment.ident.to_string()).collect::<Vec<_>>();
+        let root = if self.0.leading_colon.is_some() { "::" } else { "" };
+        (!names.first()?.starts_with('$')).then(|| root.to_owned() + &names.join("::"))
+    }
 }
 
 impl Default for Runtime {

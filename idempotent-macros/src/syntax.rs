@@ -1,9 +1,12 @@
 //! Helpers for inspecting and editing types and tokens.
 
 use proc_macro2::{Delimiter, Group, Ident, Span, TokenStream, TokenTree};
+use quote::ToTokens as _;
 use syn::spanned::Spanned as _;
 use syn::visit_mut::{self, VisitMut};
-use syn::{GenericArgument, Lifetime, PathArguments, PathSegment, Type, TypeGroup, TypeParen, parse_quote_spanned};
+use syn::{
+    Attribute, GenericArgument, Lifetime, PathArguments, PathSegment, Type, TypeGroup, TypeParen, parse_quote_spanned,
+};
 
 /// Strips parentheses, and the invisible groups that `macro_rules!` puts around a `$ty`.
 pub(crate) fn ungroup(mut ty: &Type) -> &Type {
@@ -27,6 +30,20 @@ pub(crate) fn is_shared_reference(ty: &Type) -> bool {
 
 pub(crate) fn is_mutable_reference(ty: &Type) -> bool {
     matches!(ungroup(ty), Type::Reference(reference) if reference.mutability.is_some())
+}
+
+/// Matches the built-in types that are neither generic, nor lists, nor have a destructor.
+pub(crate) fn is_primitive(ty: &Type) -> bool {
+    const NAMES: &[&str] = &[
+        "bool", "char", "str", "f32", "f64", "i8", "i16", "i32", "i64", "i128", "isize", "u8", "u16", "u32", "u64",
+        "u128", "usize",
+    ];
+    type_name(ty).is_some_and(|name| NAMES.contains(&name.as_str()))
+}
+
+pub(crate) fn is_cfg(attribute: &Attribute) -> bool {
+    attribute.path().is_ident("cfg")
+        || (attribute.path().is_ident("cfg_attr") && contains_ident(attribute.to_token_stream(), "cfg"))
 }
 
 pub(crate) fn last_segment(ty: &Type) -> Option<&PathSegment> {

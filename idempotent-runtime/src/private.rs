@@ -1,9 +1,20 @@
 //! Items that the expansion of `#[idempotent]` refers to. Not public API.
 
+#[path = "private/fields.rs"]
+mod fields;
+#[path = "private/probe.rs"]
+mod probe;
+#[path = "private/replay_feature.rs"]
+mod replay_feature;
+#[path = "private/shared_definition.rs"]
+mod shared_definition;
+
+pub use std::any::{type_name, type_name_of_val};
 pub use std::borrow::Cow;
 pub use std::vec::Vec;
 
 pub use crate::__register as register;
+pub use crate::__require_replay as require_replay;
 pub use linkme;
 #[cfg(feature = "mysql")]
 pub use sqlx::MySqlPool;
@@ -13,8 +24,16 @@ pub use sqlx::PgPool;
 pub use sqlx::SqlitePool;
 pub use sqlx::{Pool, Result};
 
+pub use self::fields::{fields, nested};
+pub use self::probe::{Fallback, No, Probe, Yes, after, probe};
+pub use self::shared_definition::{Types, check_types};
+// Without the feature, `require_replay` fails the build, and this only prevents a second error.
+#[cfg(not(feature = "replay"))]
+pub use crate::api::batch::deliver_batch as replay_batch;
 pub use crate::api::call::Call;
 pub use crate::api::process::{process, process_joined};
+#[cfg(feature = "replay")]
+pub use crate::api::replay::replay_batch;
 pub use crate::api::report::{report_each, report_single};
 pub use crate::catalog::{Handler, IDEMPOTENT_RUNTIME_CATALOG, Registration};
 use crate::claim::Claim;
@@ -22,6 +41,7 @@ pub use crate::database::Joinable;
 use crate::key::KeyPart;
 pub use crate::key::{FingerprintPart, Part};
 use crate::outcome::{Batch, Outcome};
+use crate::pipeline::delivery::Work;
 use crate::pipeline::nesting::reported_index;
 pub use crate::timestamp::{Countable, Number, countable};
 
@@ -56,6 +76,11 @@ pub type PoolOf<X> = Pool<<X as Joinable>::Database>;
 pub fn claims<M>(messages: &[M], claim: impl Fn(&M) -> Claim) -> Vec<Claim> {
     let numbered = messages.iter().enumerate();
     numbered.map(|(index, message)| Claim { index: reported_index(index), ..claim(message) }).collect()
+}
+
+/// Removes the items of `each` that are not new.
+pub fn retain_new<M>(work: &Work, messages: &mut Vec<M>) {
+    *messages = work.select_new(std::mem::take(messages));
 }
 
 /// Builds the claims for `batch`.

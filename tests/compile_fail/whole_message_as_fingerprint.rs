@@ -3,6 +3,7 @@
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;
 
+#[derive(serde::Serialize)]
 struct Payment;
 
 #[idempotent(key = "{id}", fingerprint = "{payment}")]

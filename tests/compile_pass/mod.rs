@@ -4,8 +4,10 @@
 #![allow(dead_code, unreachable_pub, reason = "most of this code only has to compile")]
 #![allow(clippy::all, clippy::pedantic, reason = "unusual on purpose; `strict_lints.rs` covers Clippy")]
 
+mod advised_methods;
 mod aliases;
 mod async_trait;
+mod automock;
 mod batch;
 mod borrowed_result;
 mod cfg_on_parameters;
@@ -24,13 +26,16 @@ mod nesting;
 mod no_implicit_prelude;
 mod other_attributes;
 mod own_bounds;
+mod owned_arguments;
 mod patterns;
 mod raw_identifiers;
 mod receivers;
 mod result_aliases;
+mod several_types;
 mod shadowed_names;
 mod spawned;
 mod traits;
+mod warnings;
 
 use sqlx::SqlitePool;
 use sqlx::sqlite::SqlitePoolOptions;

@@ -1,13 +1,10 @@
+#[cfg(doc)]
 #[cfg_attr(doc, doc = " # Idempotency …")]
 #[allow(dead_code)]
 async fn grant_credit(
-    #[cfg(doc)]
     pool: &::idempotent_runtime::__private::PgPool,
-    #[cfg(not(doc))]
-    __pool: &::idempotent_runtime::__private::PgPool,
     event: &Credit,
 ) -> sqlx::Result<::idempotent_runtime::Outcome<i64>> {
-    #[cfg(doc)]
     let __pool = pool;
     let __claim = &::idempotent_runtime::__private::register!(
         ::idempotent_runtime::__private::Handler { consumer : "shop.grant_credit", key :
@@ -16,7 +13,41 @@ async fn grant_credit(
         "isolation = \"serializable\", batch(name = \"grant_credits\", over = \"event\")",
         }, 9152109277857208135u64
     )
-        .claim(&[&event.id], &[], &[], &[])
+        .claim(&[&::idempotent_runtime::__private::fields(&event).id], &[], &[], &[])
+        .isolation(::idempotent_runtime::Isolation::Serializable);
+    let claim: &Claim = { __claim };
+    return ::idempotent_runtime::__private::report_single(
+        ::idempotent_runtime::__private::process(
+                __pool,
+                ::idempotent_runtime::__private::Call::single(__claim),
+                async move |__transaction, __work| {
+                    if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
+                        sqlx::Result<i64>,
+                    > {
+                        return __result;
+                    }
+                    let tx: &mut PgTransaction<'_> = { __transaction };
+                    '_body: { event.apply(tx, claim).await }
+                },
+            )
+            .await,
+    );
+}
+#[cfg(not(doc))]
+#[cfg_attr(doc, doc = " # Idempotency …")]
+#[allow(dead_code)]
+async fn grant_credit(
+    __pool: &::idempotent_runtime::__private::PgPool,
+    event: &Credit,
+) -> sqlx::Result<::idempotent_runtime::Outcome<i64>> {
+    let __claim = &::idempotent_runtime::__private::register!(
+        ::idempotent_runtime::__private::Handler { consumer : "shop.grant_credit", key :
+        "{event.id}", sender : "", retention : 604800, entity : "", fingerprint : "",
+        parameters : & ["event"], options :
+        "isolation = \"serializable\", batch(name = \"grant_credits\", over = \"event\")",
+        }, 9152109277857208135u64
+    )
+        .claim(&[&::idempotent_runtime::__private::fields(&event).id], &[], &[], &[])
         .isolation(::idempotent_runtime::Isolation::Serializable);
     let claim: &Claim = { __claim };
     return ::idempotent_runtime::__private::report_single(
@@ -70,7 +101,12 @@ async fn grant_credits(
                 parameters: &["event"],
                 options: "isolation = \"serializable\", batch(name = \"grant_credits\", over = \"event\")",
             }
-                .claim(&[&event.id], &[], &[], &[])
+                .claim(
+                    &[&::idempotent_runtime::__private::fields(&event).id],
+                    &[],
+                    &[],
+                    &[],
+                )
                 .isolation(::idempotent_runtime::Isolation::Serializable)
         },
     );

@@ -14,7 +14,7 @@ pub async fn grant_credit(
         "{event.id}", sender : "", retention : 604800, entity : "", fingerprint : "",
         parameters : & ["event"], options : "", }, 3078223078175627344u64
     )
-        .claim(&[&event.id], &[], &[], &[]);
+        .claim(&[&::idempotent_runtime::__private::fields(&event).id], &[], &[], &[]);
     return ::idempotent_runtime::__private::report_single(
         ::idempotent_runtime::__private::process(
                 __pool,

@@ -43,6 +43,7 @@ mod mail {
     pub(super) struct Order {
         pub(super) id: u64,
         pub(super) version: i64,
+        pub(super) status: &'static str,
         pub(super) changed: SystemTime,
     }
 
@@ -53,7 +54,7 @@ mod mail {
         retention = "30d",
         occurred_at = "order.changed",
         sequence(entity = "{order.id}", number = "order.version"),
-        fingerprint = "{order.version}",
+        fingerprint = "{order.version}/{order.status}",
         replay
     )]
     pub(super) async fn update(tx: &mut Transaction<'_, Db>, order: Order) -> sqlx::Result<i64> {
@@ -165,7 +166,7 @@ async fn all_options_work_together() {
     let world = World::new().await;
     let update = async |version| {
         let changed = SystemTime::now();
-        mail::update(&world.pool, mail::Order { id: 1, version, changed }).await.unwrap()
+        mail::update(&world.pool, mail::Order { id: 1, version, status: "paid", changed }).await.unwrap()
     };
     assert_eq!(update(2).await, Outcome::Processed(2));
     assert_eq!(update(2).await, Outcome::Replayed(2));
@@ -183,7 +184,7 @@ fn the_catalog_shows_what_identifies_messages() {
          wait = \"2s\", batch(name = \"remind_all\", over = \"id\") |",
         "| catalog.join |  | {id} |  |  | 7d | join |",
         "| catalog.note |  | {id} |  |  | 7d | each = \"id in ids\" |",
-        "| catalog.update | shop | {order.id}/{order.version} | {order.id} | {order.version} | 30d | \
+        "| catalog.update | shop | {order.id}/{order.version} | {order.id} | {order.version}/{order.status} | 30d | \
          occurred_at = \"order.changed\", number = \"order.version\", replay |",
     ];
     assert_eq!(rows.collect::<Vec<_>>(), expected);

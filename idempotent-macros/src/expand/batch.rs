@@ -23,7 +23,6 @@ pub(super) fn expand(mut function: Function, handler: &Handler, options: &Option
     // The doc comment and the fields of `#[instrument]` describe a single message.
     function.attributes.retain(|other| !attributes::is_doc_comment(other) && !attributes::is_instrument(other));
     attributes::relax_expectations(&mut function.attributes);
-    let documented_names = docs::rename_parameters(&mut function);
     function.attributes.push(docs::batch_function(&handler.function.signature.ident, options, batch));
     function.attributes.push(attributes::allow_dead_code());
     // Clippy does not read generated documentation.
@@ -46,11 +45,11 @@ pub(super) fn expand(mut function: Function, handler: &Handler, options: &Option
 
     let (inner_attributes, body) = function.split_body();
     let wrapped_body = closure::wrap_body(handler, &bindings, &body);
-    let closure = quote_spanned!(span=> async move |__transaction, __index| #wrapped_body);
+    let parameters = quote_spanned!(span=> __transaction, __index);
+    let closure = quote_spanned!(body.span()=> async move |#parameters| #wrapped_body);
     let call = call_runtime(handler, options, &closure);
     let statements = quote_spanned! {span=>
         #(#inner_attributes)*
-        #documented_names
         #claims
         return #call;
     };
@@ -62,8 +61,11 @@ fn call_runtime(handler: &Handler, options: &Options, closure: &TokenStream) -> 
     let span = closure::result_span(handler);
     let runtime = options.runtime.located_at(span);
     let pool = signature::database_name(handler, options);
-    let entry_point =
-        if options.replay { quote_spanned!(span=> replay_batch) } else { quote_spanned!(span=> deliver_batch) };
+    let entry_point = if options.replay.is_some() {
+        quote_spanned!(span=> __private::replay_batch)
+    } else {
+        quote_spanned!(span=> deliver_batch)
+    };
     quote_spanned!(span=> #runtime::#entry_point(#pool, #runtime::__private::all_ok(__claims), #closure).await)
 }
 

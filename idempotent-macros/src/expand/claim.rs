@@ -4,7 +4,7 @@ use proc_macro2::{Literal, Span, TokenStream};
 use quote::quote_spanned;
 use syn::ext::IdentExt as _;
 
-use super::field;
+use super::{field, types};
 use crate::parse::{Field, Template};
 use crate::validate::{Handler, Isolation, Options, Ties};
 
@@ -20,18 +20,18 @@ pub(super) fn expression(handler: &Handler, options: &Options, registration: Reg
     let runtime = &options.runtime;
     let description = description(handler, options, registration);
     let key = fields(options.key.as_ref()).map(|field| field::identifying_reference(field, runtime));
-    let sender = fields(options.sender.as_ref()).map(field::reference);
-    let entity = fields(entity(options)).map(|field| field::identifying_reference(field, runtime));
-    let fingerprint = fields(options.fingerprint.as_ref()).map(field::reference);
+    let sender = fields(options.sender.as_ref()).map(|field| field::reference(field, runtime));
+    let entity = fields(options.entity()).map(|field| field::identifying_reference(field, runtime));
+    let fingerprint = fields(options.fingerprint.as_ref()).map(|field| field::reference(field, runtime));
     let mut claim = quote_spanned! {span=>
         #description.claim(&[#(#key),*], &[#(#sender),*], &[#(#entity),*], &[#(#fingerprint),*])
     };
     if let Some(occurred_at) = &options.occurred_at {
-        let occurred_at = field::reference(occurred_at);
+        let occurred_at = field::reference(occurred_at, runtime);
         claim.extend(quote_spanned!(span=> .occurred_at(#occurred_at)));
     }
     if let Some(sequence) = &options.sequence {
-        let number = field::reference(&sequence.number);
+        let number = field::reference(&sequence.number, runtime);
         claim.extend(if let Some(first) = sequence.consecutive_from {
             quote_spanned!(span=> .number(#runtime::__private::countable(#number)).consecutive_from(#first))
         } else {
@@ -53,7 +53,7 @@ pub(super) fn expression(handler: &Handler, options: &Options, registration: Reg
         let millis = wait.millis();
         claim.extend(quote_spanned!(span=> .wait(::core::time::Duration::from_millis(#millis))));
     }
-    claim
+    types::check(claim, handler, options)
 }
 
 /// Generates the runtime's static description of the handler.
@@ -61,10 +61,10 @@ fn description(handler: &Handler, options: &Options, registration: Registration)
     let Options { runtime, consumer, catalog_text, .. } = options;
     let key = source(options.key.as_ref());
     let sender = source(options.sender.as_ref());
-    let entity = source(entity(options));
+    let entity = source(options.entity());
     let fingerprint = source(options.fingerprint.as_ref());
     // Stored fingerprints depend on the positions in this list.
-    let parameters = handler.variables.iter().map(|name| name.unraw().to_string()).filter(|name| name != "self");
+    let parameters = handler.variable_names().map(|name| name.unraw().to_string()).filter(|name| name != "self");
     let retention = Literal::u64_unsuffixed(options.retention.seconds());
     let span = Span::mixed_site();
     let description = quote_spanned! {span=>
@@ -85,10 +85,6 @@ fn description(handler: &Handler, options: &Options, registration: Registration)
         }
         Registration::Skip => description,
     }
-}
-
-fn entity(options: &Options) -> Option<&Template> {
-    options.sequence.as_ref().map(|sequence| &sequence.entity)
 }
 
 fn fields(template: Option<&Template>) -> impl Iterator<Item = &Field> {

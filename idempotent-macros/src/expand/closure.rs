@@ -6,7 +6,7 @@ use syn::PatType;
 use syn::spanned::Spanned as _;
 
 use crate::syntax::{block, erase_impl_trait, is_punct, last_segment, replace_lifetimes};
-use crate::validate::{Each, Handler, MutableVariable, Options, Parameter};
+use crate::validate::{DeclaredMut, Each, Handler, Options, Parameter, Variable};
 
 /// Returns a block with `bindings` and the user's body, for an async closure or async block.
 pub(super) fn wrap_body(handler: &Handler, bindings: &TokenStream, body: &Group) -> Group {
@@ -40,20 +40,27 @@ pub(super) fn result_span(handler: &Handler) -> Span {
 
 /// Declares the transaction, the new items of `each`, and the `mut` parameters for the body.
 pub(super) fn bindings(handler: &Handler, options: &Options) -> TokenStream {
-    let span = Span::mixed_site();
-    let mut bindings = TokenStream::new();
-    if let Some(transaction) = &handler.transaction {
-        bindings.extend(bind(transaction, &quote_spanned!(span=> __transaction)));
-    }
-    if let Some(Each { items, parameter, .. }) = &options.each {
-        let new_items = quote_spanned!(span=> __work.select_new(#items));
-        let PatType { attrs, pat, .. } = &parameter.syntax;
-        bindings.extend(quote_spanned!(span=> #(#attrs)* let #pat = #new_items;));
-    }
-    for MutableVariable { attributes, mutability, in_body, in_signature } in &handler.mutable_variables {
-        bindings.extend(quote_spanned!(span=> #(#attributes)* let #mutability #in_body = { #in_signature };));
-    }
+    let mut bindings = bind_transaction(handler);
+    bindings.extend(options.each.as_ref().map(bind_items));
+    bindings.extend(handler.variables.iter().filter_map(rebind));
     bindings
+}
+
+pub(super) fn bind_transaction(handler: &Handler) -> TokenStream {
+    let value = quote_spanned!(Span::mixed_site()=> __transaction);
+    handler.transaction.as_ref().map(|transaction| bind(transaction, &value)).unwrap_or_default()
+}
+
+pub(super) fn bind_items(Each { items, parameter, .. }: &Each) -> TokenStream {
+    let PatType { attrs, pat, .. } = &parameter.syntax;
+    quote_spanned!(Span::mixed_site()=> #(#attrs)* let #pat = __work.select_new(#items);)
+}
+
+/// Gives a variable its `mut` back, if it had one.
+pub(super) fn rebind(variable: &Variable) -> Option<TokenStream> {
+    let DeclaredMut { attributes, token, name_in_body } = variable.declared_mut.as_ref()?;
+    let name = &variable.name;
+    Some(quote_spanned!(Span::mixed_site()=> #(#attributes)* let #token #name_in_body = { #name };))
 }
 
 /// Declares the `#[claim]` parameter, if there is one.

@@ -1,16 +1,14 @@
-//! Generates what rustdoc shows of a handler, mainly its `# Idempotency` section.
+//! Generates a handler's `# Idempotency` section, and the documentation of its batch function.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::iter::once;
 
-use proc_macro2::{Ident, Span, TokenStream};
-use quote::quote_spanned;
-use syn::spanned::Spanned as _;
-use syn::{Attribute, FnArg, Pat, PatType, parse_quote_spanned};
+use proc_macro2::{Ident, Span};
+use syn::{Attribute, parse_quote_spanned};
 
-use super::attributes::{is_built_in, is_doc_comment};
-use crate::parse::{Function, Template};
+use super::attributes::is_doc_comment;
+use crate::parse::Template;
 use crate::validate::{Batch, Each, Isolation, Options, Sequence, Ties};
 
 pub(super) fn handler_section(attributes: &[Attribute], options: &Options) -> Attribute {
@@ -26,113 +24,130 @@ pub(super) fn handler_section(attributes: &[Attribute], options: &Options) -> At
 
 /// Returns the whole documentation of the function that `batch` generates.
 pub(super) fn batch_function(handler: &Ident, options: &Options, batch: &Batch) -> Attribute {
-    let message = &batch.message;
+    let link = |item| link(item, options);
+    let (message, outcome, disposition) = (&batch.message, link("Outcome"), link("Disposition::of"));
     let mut text = format!(
         "Runs `{handler}` for many values of `{message}` in one transaction.\n\n\
          # Idempotency\n\n\
          Shares its consumer, claims and options with `{handler}`, and returns one result for each message, in input \
-         order. A message whose result is `Ok` is committed and can be acknowledged. The body may run more than once for \
-         a message, but only one run commits.\n\n\
+         order. A message whose result is `Ok` is committed and can be acknowledged, whatever its {outcome}. The body \
+         may run more than once for a message, but only one run commits.\n\n\
          # Errors\n\n\
-         The outer `Err` means that the database failed: redeliver all messages. A message that fails gets its own \
-         `Err`, and the others commit."
+         **Check every result in the `Vec`: `?` alone discards the messages' errors.** It handles only the outer `Err`, \
+         which means that the database failed and that all messages must be redelivered.\n\n\
+         A message that fails gets its own `Err`, and the others commit. {disposition} says whether to retry it."
     );
-    if options.sequence.is_some() {
-        text += " Later messages of the same entity do not run, and get a retryable error.";
+    if let Some(sequence) = &options.sequence {
+        let error = if sequence.consecutive_from.is_some() { "Error::SequenceGap" } else { "Error::PredecessorFailed" };
+        text = format!("{text} Later messages of the same entity do not run, and get {}.", link(error));
     }
     parse_quote_spanned!(Span::mixed_site()=> #[doc = #text])
 }
 
-/// Makes rustdoc show a generated parameter such as `__pool` as `pool`. Returns statements that restore the real names.
-pub(super) fn rename_parameters(function: &mut Function) -> TokenStream {
-    let span = Span::mixed_site();
-    let mut statements = TokenStream::new();
-    // Another attribute macro would see both versions of the parameter.
-    if !function.attributes.iter().all(is_built_in) {
-        return statements;
-    }
-    let inputs = &mut function.signature.inputs;
-    for mut input in std::mem::take(inputs) {
-        if let FnArg::Typed(PatType { attrs, pat, ty, .. }) = &mut input
-            && let Pat::Verbatim(name) = &**pat
-            && let Some(shown @ ("pool" | "tx" | "messages")) = name.to_string().strip_prefix("__")
-        {
-            let shown = Ident::new(shown, span);
-            inputs.push(parse_quote_spanned!(span=> #(#attrs)* #[cfg(doc)] #shown: #ty));
-            attrs.push(parse_quote_spanned!(span.located_at(name.span())=> #[cfg(not(doc))]));
-            statements.extend(quote_spanned!(span=> #[cfg(doc)] let #name = #shown;));
-        }
-        inputs.push(input);
-    }
-    statements
-}
-
+/// Opens with what identifies a message, and ends with the details of how its key is stored.
 fn section(options: &Options) -> String {
-    let mut paragraphs = vec!["\n# Idempotency".to_owned(), summary(options)];
+    let mut paragraphs = vec!["\n# Idempotency".to_owned(), describe_identity(options).join("\n"), summary(options)];
+    let other_options = [describe_checks(options), describe_transaction(options)].concat();
+    if !other_options.is_empty() {
+        paragraphs.push(other_options.join("\n"));
+    }
     paragraphs.extend(options.key.as_ref().map(describe_key));
-    paragraphs.push([describe_claim(options), describe_transaction(options)].concat().join("\n"));
     paragraphs.join("\n\n")
 }
 
-fn summary(options: &Options) -> String {
-    let behaviour = match &options.each {
-        Some(Each { items, .. }) => format!(
-            "The body receives only the items of `{items}` that have not been processed before, and the `Batch` holds \
-             the outcome of every item."
-        ),
-        None => {
-            "A message that has already been processed is skipped, and the `Outcome` says whether this call did the \
-                 work."
-                .to_owned()
-        }
-    };
-    let next_step = if options.join { "commit the transaction and then acknowledge" } else { "acknowledge" };
-    format!("{behaviour} On `Ok`, {next_step} the delivery.")
+/// Links to an item of the runtime.
+fn link(item: &str, options: &Options) -> String {
+    match options.runtime.doc_path() {
+        Some(runtime) => format!("[`{item}`]({runtime}::{item})"),
+        None => code(item),
+    }
 }
 
-/// Lists the options that decide whether a message runs.
-fn describe_claim(options: &Options) -> Vec<String> {
+fn summary(options: &Options) -> String {
+    let link = |item| link(item, options);
+    let behaviour = match &options.each {
+        Some(Each { items, .. }) => format!(
+            "The body receives only the items of `{items}` that have not been processed before, and the {} holds the {} \
+             of every item.",
+            link("Batch"),
+            link("Outcome"),
+        ),
+        None => format!(
+            "A message that has already been processed is skipped, and the {} says whether this call did the work.",
+            link("Outcome"),
+        ),
+    };
+    let next_step = if options.join { "commit the transaction and then acknowledge" } else { "acknowledge" };
+    format!(
+        "{behaviour} On `Ok`, {next_step} the delivery. On `Err`, {} says whether to retry it, and {} lists the \
+         library's own errors.",
+        link("Disposition::of"),
+        link("Error"),
+    )
+}
+
+/// Lists the options that decide whether two deliveries are the same message.
+fn describe_identity(options: &Options) -> Vec<String> {
     let Options { consumer, retention, .. } = options;
     let mut items = vec![format!("- **Consumer** {}: renaming it makes every message new again.", code(consumer))];
     items.push(match options.sender.as_ref().filter(|sender| !sender.source.is_empty()) {
         Some(sender) => format!("- **Sender** {}: keys only need to be unique within a sender.", code(&sender.source)),
         None => "- **Sender** none: keys must be unique across all senders.".to_owned(),
     });
-    if options.key.is_some() {
+    if let Some(key) = &options.key {
+        items.push(format!(
+            "- **Key** {}: identifies the message. A missing or blank field fails with {}.",
+            code(&key.source),
+            link("Error::MissingKey", options),
+        ));
         items.push(format!(
             "- **Retention** {retention}: a key is remembered for at least this long, and until it is purged."
         ));
     }
+    items.extend(options.sequence.as_ref().map(|sequence| describe_sequence(sequence, options)));
+    items
+}
+
+/// Lists the options that reject a message or answer a duplicate.
+fn describe_checks(options: &Options) -> Vec<String> {
+    let link = |item| link(item, options);
+    let mut items = Vec::new();
     if let Some(occurred_at) = &options.occurred_at {
         let effect = if options.key.is_some() {
-            "an unknown message that is older than the retention fails with `Error::Expired`, because it may have been \
-             processed and purged"
+            format!(
+                "an unknown message that is older than the retention fails with {}, because it may have been processed \
+                 and purged",
+                link("Error::Expired"),
+            )
         } else {
-            "a message that is more than a day ahead fails with `Error::FutureTimestamp`"
+            format!("a message that is more than a day ahead fails with {}", link("Error::FutureTimestamp"))
         };
         items.push(format!("- **Occurred at** {}: {effect}.", code(&occurred_at.source)));
     }
-    items.extend(options.sequence.as_ref().map(describe_sequence));
     if let Some(fingerprint) = &options.fingerprint {
         items.push(format!(
-            "- **Fingerprint** {}: reusing a key with different content fails with `Error::FingerprintMismatch`.",
-            code(&fingerprint.source)
+            "- **Fingerprint** {}: reusing a key with different content fails with {}.",
+            code(&fingerprint.source),
+            link("Error::FingerprintMismatch"),
         ));
     }
-    if options.replay {
-        items.push("- **Replay**: a duplicate gets the stored return value as `Outcome::Replayed`.".to_owned());
+    if options.replay.is_some() {
+        items.push(format!("- **Replay**: a duplicate gets the stored return value as {}.", link("Outcome::Replayed")));
     }
     items
 }
 
-fn describe_sequence(sequence: &Sequence) -> String {
+fn describe_sequence(sequence: &Sequence, options: &Options) -> String {
+    let link = |item| link(item, options);
     let entity = code(&sequence.entity.source);
     let number = code(&sequence.number.source);
     if let Some(first) = sequence.consecutive_from {
         return format!(
             "- **Sequence** {entity}: every {number} runs once and in order (`consecutive_from = {first}`). A message \
-             that arrives early fails with `Error::SequenceGap` and must be redelivered. A number that was already \
-             applied is skipped, and one below {first} fails with `Error::BelowFirstNumber`."
+             that arrives early fails with {} and must be redelivered. A number that was already applied is skipped, \
+             and one below {first} fails with {}.",
+            link("Error::SequenceGap"),
+            link("Error::BelowFirstNumber"),
         );
     }
     let comparison = match sequence.ties {
@@ -141,7 +156,8 @@ fn describe_sequence(sequence: &Sequence) -> String {
     };
     format!(
         "- **Sequence** {entity}: a message runs only if its {number} is {comparison} the last one applied. Otherwise \
-         it is `Outcome::Stale`."
+         it is {}.",
+        link("Outcome::Stale"),
     )
 }
 
@@ -159,7 +175,8 @@ fn describe_transaction(options: &Options) -> Vec<String> {
     if let Some(wait) = &options.wait {
         items.push(format!(
             "- **Wait** {wait}: how long to wait for a concurrent delivery of the same message before failing with \
-             `Error::InProgress`."
+             {}.",
+            link("Error::InProgress", options),
         ));
     }
     if options.join {
@@ -182,10 +199,8 @@ fn describe_key(key: &Template) -> String {
     }
     let encoded = punctuation(key).into_iter().chain(once('%')).map(code).collect::<Vec<_>>().join(", ");
     format!(
-        "Messages are identified by the key {}:\n\n{table}\nWithin a field, {encoded}, spaces and non-ASCII characters \
-         are percent-encoded. A key longer than 255 bytes is stored as `%sha256:` followed by its digest. A message \
-         with a missing or blank field fails with `Error::MissingKey`.",
-        code(&key.source),
+        "## How the key is stored\n\n{table}\nWithin a field, {encoded}, spaces and non-ASCII characters are \
+         percent-encoded. A key longer than 255 bytes is stored as `%sha256:` followed by its digest."
     )
 }
 

@@ -7,8 +7,8 @@ use crate::parse::{Field, Step};
 use crate::runtime::Runtime;
 
 /// Returns a reference to the field's value, or to an `Option` of it if the field has an index.
-pub(super) fn reference(field: &Field) -> TokenStream {
-    Access::new(field, &field.steps).into_reference()
+pub(super) fn reference(field: &Field, runtime: &Runtime) -> TokenStream {
+    Access::new(field, &field.steps, runtime).into_reference()
 }
 
 /// Like [`reference()`], for a field that identifies a message or an entity. On a JSON value, `.to_string()` would give
@@ -16,7 +16,7 @@ pub(super) fn reference(field: &Field) -> TokenStream {
 pub(super) fn identifying_reference(field: &Field, runtime: &Runtime) -> TokenStream {
     match field.steps.split_last() {
         Some((Step::Call(method), steps)) if method == "to_string" => {
-            let mut access = Access::new(field, steps);
+            let mut access = Access::new(field, steps, runtime);
             let receiver = access.value;
             access.value = quote_spanned! {Span::mixed_site().located_at(field.span)=>
                 #runtime::__private::unless_missing_json(&#receiver, |__value| (*__value).#method())
@@ -24,7 +24,17 @@ pub(super) fn identifying_reference(field: &Field, runtime: &Runtime) -> TokenSt
             access.is_member = false;
             access.into_reference()
         }
-        _ => reference(field),
+        _ => reference(field, runtime),
+    }
+}
+
+/// Counts the leading `.field` steps that can be read through a shared reference. A method that follows them might take
+/// its receiver by value.
+fn explained_members(steps: &[Step]) -> usize {
+    let members = steps.iter().take_while(|step| matches!(step, Step::Member(_))).count();
+    match steps.get(members) {
+        Some(step @ Step::Call(_)) if !step.is_conversion() => 0,
+        _ => members,
     }
 }
 
@@ -43,12 +53,28 @@ struct Access {
 }
 
 impl Access {
-    fn new(field: &Field, steps: &[Step]) -> Self {
+    fn new(field: &Field, steps: &[Step], runtime: &Runtime) -> Self {
         let mut access = Self { lookup: None, value: field.root.to_token_stream(), is_member: false, span: field.span };
-        for step in steps {
+        let explained = explained_members(steps);
+        for (index, step) in steps.iter().enumerate() {
+            if index < explained {
+                access.explain_missing_field(index > 0, runtime);
+            }
             access.push(step);
         }
         access
+    }
+
+    /// Wraps the value so that the compiler gives advice if it lacks the next field; see the runtime's `private/fields.rs`.
+    fn explain_missing_field(&mut self, may_be_option: bool, runtime: &Runtime) {
+        let (span, value) = (self.span, &self.value);
+        let generated = Span::mixed_site().located_at(span);
+        let runtime = runtime.located_at(span);
+        self.value = if may_be_option {
+            quote_spanned!(generated=> #runtime::__private::nested(&#value).fields())
+        } else {
+            quote_spanned!(generated=> #runtime::__private::fields(&#value))
+        };
     }
 
     fn push(&mut self, step: &Step) {

@@ -2,19 +2,20 @@
 
 use proc_macro2::{Group, Ident, Span, TokenStream};
 use quote::quote_spanned;
+use syn::Token;
 
 use super::claim::{self, Registration};
-use super::{attributes, closure, docs, signature};
+use super::{attributes, captures, closure, docs, signature};
 use crate::parse::Function;
 use crate::syntax::block;
 use crate::validate::{Each, Handler, Options};
+use crate::warnings;
 
 pub(super) fn expand(mut function: Function, handler: &Handler, options: &Options, source_hash: u64) -> Function {
     let span = Span::mixed_site();
     let runtime = &options.runtime;
     function.signature = signature::rewrite(handler, options);
     attributes::remove_claim_from_skip(&mut function.attributes, handler);
-    let documented_names = docs::rename_parameters(&mut function);
     function.attributes.push(docs::handler_section(&function.attributes, options));
     if options.batch.is_some() {
         function.attributes.push(attributes::allow_dead_code());
@@ -26,20 +27,38 @@ pub(super) fn expand(mut function: Function, handler: &Handler, options: &Option
     }
     let (inner_attributes, body) = function.split_body();
     let bind_claim = closure::bind_claim(handler);
-    let wrapped_body = closure::wrap_body(handler, &closure::bindings(handler, options), &body);
-    let call = call_runtime(handler, options, &handler_closure(options, &wrapped_body));
+    let captures = captures::borrow_arguments(&mut function.signature, handler, options);
+    let closure = match &captures {
+        Some(captures) => async_closure(None, &closure::wrap_body(handler, &captures.in_closure, &body)),
+        None => move_closure(options, &closure::wrap_body(handler, &closure::bindings(handler, options), &body)),
+    };
+    let before_closure = captures.map(|captures| captures.before_closure);
+    let call = call_runtime(handler, options, &closure);
+    let require_replay = require_replay(options);
+    let warnings = warnings::check_options(handler, options);
     let statements = quote_spanned! {span=>
         #(#inner_attributes)*
-        #documented_names
+        #require_replay
+        #warnings
         let __claim = &#claim;
         #bind_claim
+        #before_closure
         return #call;
     };
     function.body = block(statements, body.span());
     function
 }
 
-fn handler_closure(options: &Options, body: &Group) -> TokenStream {
+/// Generates an error that the runtime discards if it has the `replay` feature.
+fn require_replay(options: &Options) -> Option<TokenStream> {
+    let message =
+        "`replay` requires the `replay` feature; add it to the `features` of `idempotent-runtime` in Cargo.toml";
+    let error = syn::Error::new(options.replay?, message).into_compile_error();
+    let runtime = &options.runtime;
+    Some(quote_spanned!(Span::mixed_site()=> #runtime::__private::require_replay! { #error }))
+}
+
+fn move_closure(options: &Options, body: &Group) -> TokenStream {
     let span = Span::mixed_site();
     if options.join {
         // The runtime needs the borrow back; its `process_joined` explains why.
@@ -51,8 +70,14 @@ fn handler_closure(options: &Options, body: &Group) -> TokenStream {
             }
         }
     } else {
-        quote_spanned!(span=> async move |__transaction, __work| #body)
+        async_closure(Some(Token![move](body.span())), body)
     }
+}
+
+/// The closure has the span of the user's body. Code coverage ignores a closure that a macro seems to have written.
+fn async_closure(capture: Option<Token![move]>, body: &Group) -> TokenStream {
+    let parameters = quote_spanned!(Span::mixed_site()=> __transaction, __work);
+    quote_spanned!(body.span()=> async #capture |#parameters| #body)
 }
 
 fn call_runtime(handler: &Handler, options: &Options, closure: &TokenStream) -> TokenStream {
@@ -61,7 +86,7 @@ fn call_runtime(handler: &Handler, options: &Options, closure: &TokenStream) -> 
     let database = signature::database_name(handler, options);
     let (call, report) = match options {
         Options { each: Some(_), .. } => ("each", "report_each"),
-        Options { replay: true, .. } => ("replay", "report_single"),
+        Options { replay: Some(_), .. } => ("replay", "report_single"),
         _ => ("single", "report_single"),
     };
     let process = if options.join { "process_joined" } else { "process" };

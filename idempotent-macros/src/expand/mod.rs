@@ -5,27 +5,42 @@
 
 mod attributes;
 mod batch;
+mod captures;
 mod claim;
 mod closure;
 mod docs;
 mod fallback;
 mod field;
 mod function;
+mod parameter_names;
 mod shared_body;
 mod signature;
+mod types;
 
 use proc_macro2::TokenStream;
 use quote::quote;
 
 pub(crate) use self::fallback::fallback;
 use crate::validate::{Handler, Options};
+use crate::warnings;
 
 /// Expands a handler that passed validation.
 pub(crate) fn handler(handler: &Handler, options: &Options, source_hash: u64) -> TokenStream {
     let mut source = handler.function.clone();
-    let batch = options.batch.as_ref();
-    let shared_body = batch.filter(|batch| batch.shares_body).map(|_| shared_body::extract(&mut source, handler));
-    let batch_function = batch.map(|batch| batch::expand(source.clone(), handler, options, batch));
-    let function = function::expand(source, handler, options, source_hash);
+    if let Some(body) = warnings::probe_body(handler, &options.runtime) {
+        source.body = body;
+    }
+    let mut shared_body = None;
+    let batch_function = options.batch.as_ref().map(|batch| {
+        let source = if batch.shares_body {
+            shared_body = Some(shared_body::extract(&mut source, handler));
+            source.clone()
+        } else {
+            // Without probes, so that each warning appears once.
+            handler.function.clone()
+        };
+        parameter_names::for_rustdoc(batch::expand(source, handler, options, batch))
+    });
+    let function = parameter_names::for_rustdoc(function::expand(source, handler, options, source_hash));
     quote!(#function #batch_function #shared_body)
 }

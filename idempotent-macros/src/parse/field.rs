@@ -40,6 +40,33 @@ impl Field {
         root.set_span(span.resolved_at(variable.span()));
         Ok(Self { source: source.to_owned(), span, root, steps })
     }
+
+    /// Returns whether both fields read the same value, as `order.id` and `order.id.to_string()` do.
+    pub(crate) fn has_same_value(&self, other: &Self) -> bool {
+        self.root == other.root && self.selecting_steps() == other.selecting_steps()
+    }
+
+    /// Returns the names and indexes of the steps that are not mere conversions.
+    fn selecting_steps(&self) -> Vec<String> {
+        let name = |step: &Step| match step {
+            Step::Member(Member::Named(field)) => Some(field.to_string()),
+            Step::Member(Member::Unnamed(field)) => Some(field.index.to_string()),
+            Step::Call(_) if step.is_conversion() => None,
+            // A getter has the value of the field with its name.
+            Step::Call(method) => Some(method.to_string()),
+            Step::Index(index) => Some(format!("[{index}]")),
+        };
+        self.steps.iter().filter_map(name).collect()
+    }
+}
+
+impl Step {
+    /// Matches the standard methods that borrow a value and return it in another form.
+    pub(crate) fn is_conversion(&self) -> bool {
+        const METHODS: &[&str] =
+            &["as_bytes", "as_deref", "as_i64", "as_ref", "as_str", "as_u64", "clone", "to_owned", "to_string"];
+        matches!(self, Self::Call(method) if METHODS.iter().any(|name| method == name))
+    }
 }
 
 fn find_variable<'v>(name: &str, variables: &'v [Ident]) -> Option<&'v Ident> {
@@ -151,6 +178,12 @@ fn malformed_path(source: &str) -> String {
     if ["new_v", "now_v", "now()", "random"].iter().any(|word| source.contains(word)) {
         return format!(
             "`{source}` changes on every redelivery; use a field of the message, such as `event.id` or `event.created`"
+        );
+    }
+    if [".unwrap_or(", ".unwrap_or_else(", ".map_or("].iter().any(|call| source.contains(call)) {
+        return format!(
+            "`{source}` passes an argument, and would give every message without the value the same one; use the \
+             `Option` itself, or for a default that is intended, add a method to the message"
         );
     }
     if let Some(path) = source.strip_prefix('{').and_then(|path| path.strip_suffix('}')) {

@@ -5,7 +5,7 @@ use quote::{ToTokens, quote};
 use syn::parse::{ParseStream, Parser as _};
 use syn::{Attribute, Signature, Visibility};
 
-use crate::syntax::block;
+use crate::syntax::{block, contains_ident, is_punct};
 
 /// A function with an unparsed body. The compiler reports errors in the body itself, and editors can complete
 /// half-typed code in it.
@@ -42,6 +42,11 @@ impl Function {
         if let Some(duplicate) = attributes.iter().find(|attribute| attribute.path().is_ident("idempotent")) {
             return Err(syn::Error::new_spanned(duplicate, "duplicate `#[idempotent]` attribute"));
         }
+        if is_mock_expectation(&signature) {
+            let message = "`#[automock]` copies `#[idempotent]` to the mock; put `#[automock]` on a trait that declares \
+                           the rewritten signature, with a pool and an `Outcome`, and `#[idempotent]` in its `impl`";
+            return Err(syn::Error::new(signature.ident.span(), message));
+        }
         let Some(TokenTree::Group(body)) = body else {
             let message = "`#[idempotent]` requires a function body; put it on the method in each `impl`, and declare \
                            the rewritten signature here, with a pool and an `Outcome`";
@@ -52,6 +57,11 @@ impl Function {
 
     /// Splits the body into its leading `#![…]` attributes and a block with the rest.
     pub(crate) fn split_body(&self) -> (Vec<Attribute>, Group) {
+        // Parsing takes time for every token, and most bodies have no such attribute.
+        let mut tokens = self.body.stream().into_iter();
+        if !tokens.next().is_some_and(|first| is_punct(&first, '#')) {
+            return (Vec::new(), self.body.clone());
+        }
         let split = |input: ParseStream<'_>| Ok((input.call(Attribute::parse_inner)?, input.parse::<TokenStream>()?));
         match split.parse2(self.body.stream()) {
             Ok((attributes, rest)) if !attributes.is_empty() => (attributes, block(rest, self.body.span())),
@@ -59,6 +69,11 @@ impl Function {
             _ => (Vec::new(), self.body.clone()),
         }
     }
+}
+
+/// Matches the `expect_…` method that mockall generates for each method of a mock.
+fn is_mock_expectation(signature: &Signature) -> bool {
+    signature.asyncness.is_none() && contains_ident(signature.output.to_token_stream(), "Expectation")
 }
 
 impl ToTokens for Function {

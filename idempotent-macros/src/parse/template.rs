@@ -1,6 +1,6 @@
 //! Parses templates such as `order-{event.id}:{event.part}`.
 
-use proc_macro2::Ident;
+use proc_macro2::{Ident, Span};
 use syn::LitStr;
 
 use super::field::{Field, split_outside_strings};
@@ -9,6 +9,8 @@ use crate::errors::Errors;
 pub(crate) struct Template {
     /// The template as written. The runtime parses the same text again to fill it.
     pub(crate) source: String,
+    /// The span of the string literal.
+    pub(crate) span: Span,
     /// The literal text before, between and after the fields: always one more than there are fields.
     pub(crate) texts: Vec<String>,
     pub(crate) fields: Vec<Field>,
@@ -43,7 +45,7 @@ impl Template {
         texts.push(text + rest);
 
         let fields = fields.into_iter().collect::<Option<_>>()?;
-        let template = Self { source, texts, fields };
+        let template = Self { source, span: literal.span(), texts, fields };
         if let Some(message) = template.invalid_character().or_else(|| template.missing_separator()) {
             errors.report(literal, message);
             return None;

@@ -20,7 +20,7 @@ impl Each {
         let Some((mut item, items)) = split(&literal.value()) else {
             return Err(Error::new(span, r#"malformed `each` option; expected `each = "event in events"`"#));
         };
-        if handler.variables.contains(&item) {
+        if handler.variable_names().any(|name| *name == item) {
             return Err(Error::new(span, format!("`{item}` is already a parameter; choose another name for the item")));
         }
         let Some(parameter) = handler.message_parameters().find(|parameter| parameter.name() == Some(&items)) else {
@@ -37,7 +37,7 @@ impl Each {
 
     /// Returns the variables that templates can use: one item instead of the whole `Vec`.
     pub(super) fn variables(&self, handler: &Handler) -> Vec<Ident> {
-        let others = handler.variables.iter().filter(|variable| **variable != self.items);
+        let others = handler.variable_names().filter(|variable| **variable != self.items);
         std::iter::once(&self.item).chain(others).cloned().collect()
     }
 }

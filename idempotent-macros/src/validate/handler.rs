@@ -3,22 +3,21 @@
 use proc_macro2::Ident;
 use quote::ToTokens as _;
 use syn::punctuated::Punctuated;
-use syn::visit_mut::{self, VisitMut};
-use syn::{Attribute, FnArg, Pat, PatIdent, PatType, Signature, Token, Type};
+use syn::{Attribute, FnArg, Pat, PatType, Signature, Token, Type};
 
+use super::variables::{self, Variable};
 use super::{return_type, transaction};
 use crate::errors::Errors;
 use crate::parse::Function;
-use crate::syntax::{is_mutable_reference, is_shared_reference, referent, shadowable};
+use crate::syntax::{is_mutable_reference, is_shared_reference, referent};
 
 pub(crate) struct Handler {
     /// The function as written, without the `#[tx]` and `#[claim]` markers.
     pub(crate) function: Function,
-    /// Its parameters, without the `mut` of `mutable_variables`.
+    /// Its parameters, without the `mut` of `variables`.
     pub(crate) inputs: Punctuated<FnArg, Token![,]>,
     /// The variables that the caller's arguments bind, which templates can use.
-    pub(crate) variables: Vec<Ident>,
-    pub(crate) mutable_variables: Vec<MutableVariable>,
+    pub(crate) variables: Vec<Variable>,
     /// `None` only after an error.
     pub(crate) transaction: Option<Parameter>,
     pub(crate) claim: Option<Parameter>,
@@ -30,15 +29,6 @@ pub(crate) struct Parameter {
     /// The position in the parameter list.
     pub(crate) index: usize,
     pub(crate) syntax: PatType,
-}
-
-/// A parameter binding such as `mut order`. It is rebound inside the closure, because the compiler reports an
-/// assignment to a captured variable as unused.
-pub(crate) struct MutableVariable {
-    pub(crate) attributes: Vec<Attribute>,
-    pub(crate) mutability: Token![mut],
-    pub(crate) in_body: Ident,
-    pub(crate) in_signature: Ident,
 }
 
 impl Handler {
@@ -71,14 +61,17 @@ impl Handler {
         }
 
         let mut inputs = signature.inputs.clone();
-        let mut collector = VariableCollector::default();
+        let mut variables = Vec::new();
         for (index, input) in inputs.iter_mut().enumerate() {
             if Some(index) != transaction_index && Some(index) != claim_index {
-                collector.collect(input);
+                variables::collect(input, &mut variables);
             }
         }
-        let VariableCollector { variables, mutable_variables, .. } = collector;
-        Self { function, inputs, variables, mutable_variables, transaction, claim, result }
+        Self { function, inputs, variables, transaction, claim, result }
+    }
+
+    pub(crate) fn variable_names(&self) -> impl Iterator<Item = &Ident> {
+        self.variables.iter().map(|variable| &variable.name)
     }
 
     /// Returns the parameters other than `self`, the transaction and the claim.
@@ -118,41 +111,4 @@ fn take_marker(marker: &str, signature: &mut Signature, errors: &mut Errors) -> 
 fn take_attribute(name: &str, input: &mut FnArg) -> Option<Attribute> {
     let FnArg::Typed(parameter) = input else { return None };
     parameter.attrs.extract_if(.., |attribute| attribute.path().is_ident(name)).last()
-}
-
-/// Collects the variables that patterns bind, and removes `mut` from them.
-#[derive(Default)]
-struct VariableCollector {
-    /// The attributes of the parameter being visited.
-    attributes: Vec<Attribute>,
-    variables: Vec<Ident>,
-    mutable_variables: Vec<MutableVariable>,
-}
-
-impl VariableCollector {
-    fn collect(&mut self, input: &mut FnArg) {
-        match input {
-            FnArg::Receiver(receiver) => self.variables.push(receiver.self_token.into()),
-            FnArg::Typed(parameter) => {
-                self.attributes.clone_from(&parameter.attrs);
-                self.visit_pat_mut(&mut parameter.pat);
-            }
-        }
-    }
-}
-
-impl VisitMut for VariableCollector {
-    fn visit_pat_ident_mut(&mut self, pattern: &mut PatIdent) {
-        if pattern.by_ref.is_none()
-            && let Some(mutability) = pattern.mutability.take()
-        {
-            let in_body = pattern.ident.clone();
-            pattern.ident = shadowable(&in_body);
-            let in_signature = pattern.ident.clone();
-            let attributes = self.attributes.clone();
-            self.mutable_variables.push(MutableVariable { attributes, mutability, in_body, in_signature });
-        }
-        self.variables.push(pattern.ident.clone());
-        visit_mut::visit_pat_ident_mut(self, pattern);
-    }
 }

@@ -1,6 +1,6 @@
 //! Validates the value of each option.
 
-use proc_macro2::Ident;
+use proc_macro2::{Ident, Span};
 use syn::LitStr;
 use syn::ext::IdentExt as _;
 
@@ -25,7 +25,8 @@ pub(crate) struct Options {
     pub(crate) sequence: Option<Sequence>,
     pub(crate) retention: DurationLiteral,
     pub(crate) consumer: String,
-    pub(crate) replay: bool,
+    /// The span of `replay`, if it was given.
+    pub(crate) replay: Option<Span>,
     pub(crate) isolation: Option<Isolation>,
     pub(crate) wait: Option<DurationLiteral>,
     pub(crate) join: bool,
@@ -63,7 +64,7 @@ impl Options {
         let variables = match &each {
             Some(each) => Some(each.variables(handler)),
             None if arguments.has("each") => None,
-            None => Some(handler.variables.clone()),
+            None => Some(handler.variable_names().cloned().collect()),
         };
         let mut values = Values { arguments, variables, errors };
         let options = Self {
@@ -77,7 +78,7 @@ impl Options {
                 .parse("retention", DurationLiteral::parse_retention)
                 .unwrap_or(DurationLiteral::DEFAULT_RETENTION),
             consumer: values.consumer(handler, package),
-            replay: arguments.has("replay"),
+            replay: arguments.name("replay").map(Ident::span),
             isolation: values.parse("isolation", parse_isolation),
             wait: values.parse("wait", DurationLiteral::parse_wait),
             join: arguments.has("join"),
@@ -93,6 +94,10 @@ impl Options {
             options.check_item_is_used(&batch.message, arguments, errors);
         }
         options
+    }
+
+    pub(crate) fn entity(&self) -> Option<&Template> {
+        self.sequence.as_ref().map(|sequence| &sequence.entity)
     }
 
     /// Rejects options that would make every item after the first look like a redelivery.
@@ -165,7 +170,7 @@ impl Values<'_> {
         let default = LitStr::new(&format!("{package}.{}", function.unraw()), function.span());
         let literal = self.arguments.value("consumer").unwrap_or(&default);
         let consumer = literal.value();
-        let mut variables = handler.variables.iter().chain(self.variables.iter().flatten());
+        let mut variables = handler.variable_names().chain(self.variables.iter().flatten());
         if let Some(placeholder) = variables.find_map(|variable| find_placeholder(&consumer, variable)) {
             let message = format!(
                 "`consumer` is a fixed name, so `{placeholder}` would not be filled in; to process a message once for \

@@ -34,6 +34,9 @@ use super::encoding::{FilledTemplate, Part, to_hex};
 /// Floats and timestamps do not implement this trait, because brokers and databases may change their precision between
 /// deliveries. If one really identifies the message, add a method that converts it to an integer.
 ///
+/// For any other type, call a method in the template that returns text or bytes: `{id.to_string()}` for a `Ulid`,
+/// `{url.as_str()}` for a `Url`, or `{header.to_str().ok()}` for a `HeaderValue`.
+///
 /// # Deriving
 ///
 /// Derive the trait for newtypes and for enums without fields:
@@ -62,6 +65,7 @@ use super::encoding::{FilledTemplate, Part, to_hex};
     message = "`{Self}` cannot be part of a key",
     label = "does not implement `KeyPart`",
     note = "use the field that identifies the message, as in `{{event.id}}`: a string, an integer, bytes, or a type that derives `KeyPart`",
+    note = "for a type from another crate, call a method that returns its text or bytes: `{{id.to_string()}}` for a `Ulid`, `{{url.as_str()}}` for a `Url`, `{{header.to_str().ok()}}` for a `HeaderValue`",
     note = "for `serde_json::Value`, enable the `json` feature and index it, as in `r#\"{{event[\"id\"]}}\"#`",
     note = "for `Uuid` or a calendar date, enable the `uuid`, `chrono`, `time` or `jiff` feature",
     note = "floats and timestamps are not supported, because their precision can change between deliveries"
@@ -93,6 +97,8 @@ pub trait KeyPart {
     label = "does not implement `KeyPart`",
     note = "list the fields that must not change when a request is retried, as in `{{request.account}}/{{request.cents}}`",
     note = "to cover the whole request, use its body as bytes, as a string or as a `serde_json::Value` (feature `json`)",
+    note = "for a `Serialize` type, add a method such as `fn to_json(&self) -> serde_json::Value {{ serde_json::json!(self) }}`, and call it: `{{request.to_json()}}` (feature `json`)",
+    note = "for a type from another crate, call a method that returns its text or bytes, such as `{{id.to_string()}}`, `{{url.as_str()}}` or `{{header.as_bytes()}}`",
     note = "convert a float or a timestamp to an integer, as in `{{request.rate.to_bits()}}`",
     note = "for `Uuid` or a calendar date, enable the `uuid`, `chrono`, `time` or `jiff` feature"
 )]

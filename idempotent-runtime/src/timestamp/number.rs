@@ -20,6 +20,7 @@ pub enum NumberKind {
     message = "`{Self}` cannot be a sequence number",
     label = "expected an integer that fits `i64`, or a timestamp",
     note = "use the message's version, offset or timestamp, as in `number = \"order.version\"`",
+    note = "for text that holds an integer, add a method such as `fn number(&self) -> Option<i64> {{ self.version.parse().ok() }}`, and call it: `number = \"order.number()\"`",
     note = "Kinesis and DynamoDB Streams sequence numbers and Redis stream ids do not fit `i64`: use them as the key instead of `sequence`, as in `key = \"{{record.sequence_number}}\"`",
     note = "for timestamps from other crates or `serde_json::Value`, enable the `chrono`, `time`, `jiff` or `json` feature"
 )]

@@ -1,0 +1,179 @@
+//! The rules about the attribute's options, one function for each.
+
+use proc_macro2::{TokenStream, TokenTree};
+use syn::ext::IdentExt as _;
+
+use super::warning::{Condition, Warning};
+use crate::parse::{Field, Step, Template};
+use crate::syntax::{is_primitive, is_punct, referent};
+use crate::validate::{Handler, Options, Variable};
+
+/// Returns statements for the start of the handler, which warn about its options.
+pub(crate) fn check_options(handler: &Handler, options: &Options) -> TokenStream {
+    let mut warnings = parameter_without_braces(handler, options);
+    warnings.extend(key_without_version(options));
+    warnings.extend(list_beside_each(handler, options));
+    warnings.extend(fingerprint_of_the_key(options));
+    warnings.extend(default_in_key(options));
+    warnings.into_iter().map(|warning| warning.into_statement(&options.runtime)).collect()
+}
+
+/// `sender = "account"` beside `account: i64`: a template's text names a parameter that no placeholder uses.
+fn parameter_without_braces<'a>(handler: &'a Handler, options: &Options) -> Vec<Warning<'a>> {
+    let shared = |result: &str, name: &str| format!("messages that differ only in `{name}` {result}");
+    let duplicates = if options.replay.is_some() {
+        "are duplicates of each other, and one gets the other's stored response"
+    } else {
+        "are duplicates of each other, and only the first runs"
+    };
+    let templates = [
+        ("key", options.key.as_ref(), duplicates),
+        ("sender", options.sender.as_ref(), duplicates),
+        ("entity", options.entity(), "share one sequence, and can be skipped as stale"),
+        ("fingerprint", options.fingerprint.as_ref(), "have the same fingerprint"),
+    ];
+
+    let mut warnings = Vec::new();
+    for (option, template, result) in templates {
+        let Some(template) = template else { continue };
+        for variable in &handler.variables {
+            let name = variable.name.unraw().to_string();
+            // A parameter that only the text names is unused, so the compiler has advised an underscore.
+            let word = name.trim_start_matches('_');
+            let (meant, condition) = if let Some(path) = escaped_field(template, word) {
+                (path, Condition::Always)
+            } else if has_word(template, word) && !is_used(variable, option, options) {
+                (name, Condition::IsKeyPart(variable))
+            } else {
+                continue;
+            };
+            let message = format!(
+                "`{option}` has the fixed text `{}` instead of its value, so {}. Write `{{{meant}}}`, with one pair of \
+                 braces and no `$`",
+                meant.trim_start_matches('_'),
+                shared(result, &meant),
+            );
+            warnings.push(Warning { rule: "parameter_without_braces", span: template.span, message, condition });
+        }
+    }
+    warnings
+}
+
+fn has_word(template: &Template, word: &str) -> bool {
+    let mut words = template.texts.iter().flat_map(|text| text.split(|char| !is_in_name(char)));
+    !word.is_empty() && words.any(|found| found.trim_start_matches('_') == word)
+}
+
+/// Finds `event.account` in `"{{event.account}}"` or `"$event.account"`. Whatever `event` is, that was meant as a field.
+fn escaped_field(template: &Template, root: &str) -> Option<String> {
+    let mut starts = template.texts.iter().flat_map(|text| text.split(['{', '$']).skip(1));
+    starts.find_map(|text| {
+        let path = text.split(|char| !is_in_name(char) && !".()".contains(char)).next()?;
+        let steps = path.strip_prefix(root)?.strip_prefix('.')?;
+        steps.starts_with(is_in_name).then(|| path.to_owned())
+    })
+}
+
+fn is_in_name(char: char) -> bool {
+    char.is_ascii_alphanumeric() || char == '_'
+}
+
+/// A fingerprint does not tell messages apart, so its placeholders count only for its own text.
+fn is_used(variable: &Variable, option: &str, options: &Options) -> bool {
+    let fingerprint = options.fingerprint.as_ref().filter(|_| option == "fingerprint");
+    let templates = [options.key.as_ref(), options.sender.as_ref(), options.entity(), fingerprint];
+    let number = options.sequence.as_ref().map(|sequence| &sequence.number);
+    fields(&templates).chain(number).any(|field| field.root == variable.name)
+        || options.each.as_ref().is_some_and(|each| each.items == variable.name)
+}
+
+/// `key = "{order.id}"` beside `entity = "{order.id}"`: all the versions of an entity have one key.
+fn key_without_version(options: &Options) -> Option<Warning<'static>> {
+    let (key, sequence) = options.key.as_ref().zip(options.sequence.as_ref())?;
+    let sender = options.sender.as_ref();
+    let is_fixed_by_entity = key.fields.iter().all(|field| is_among(field, &[Some(&sequence.entity), sender]));
+    if !is_fixed_by_entity || is_among(&sequence.number, &[Some(key), sender]) {
+        return None;
+    }
+    let message = format!(
+        "`key` is the same for every message of an entity, so each version after the first is skipped as a duplicate. \
+         Use the message's own id, add the number as in `key = {:?}`, or remove `key`",
+        format!("{}:{{{}}}", key.source, sequence.number.source),
+    );
+    Some(Warning { rule: "key_without_version", span: key.span, message, condition: Condition::Always })
+}
+
+/// `each = "id in ids"` beside `cents: Vec<i64>`: only `ids` loses the items that were already processed.
+fn list_beside_each<'a>(handler: &'a Handler, options: &Options) -> Vec<Warning<'a>> {
+    let Some(each) = &options.each else { return Vec::new() };
+    let may_be_parallel = |variable: &&Variable| {
+        variable.name != each.items
+            && variable.name != "self"
+            && !is_primitive(referent(&variable.ty))
+            && reads_items(handler.function.body.stream(), variable)
+    };
+    let warn = |variable: &'a Variable| {
+        let (items, name) = (&each.items, &variable.name);
+        let message = format!(
+            "`each` removes the items that were already processed from `{items}` but not from `{name}`, so after a \
+             redelivery their positions no longer match, and an item gets another's value. Pass one `Vec` of structs or \
+             tuples that hold both"
+        );
+        Warning { rule: "list_beside_each", span: variable.span, message, condition: Condition::IsList(variable) }
+    };
+    handler.variables.iter().filter(may_be_parallel).map(warn).collect()
+}
+
+/// Returns whether the body uses `list` for more than to look something up, as it would a list of allowed values.
+fn reads_items(body: TokenStream, list: &Variable) -> bool {
+    let tokens = body.into_iter().collect::<Vec<_>>();
+    tokens.iter().enumerate().any(|(index, token)| match (token, &tokens[index + 1..]) {
+        (TokenTree::Group(group), _) => reads_items(group.stream(), list),
+        (TokenTree::Ident(name), _) if *name != list.name => false,
+        (TokenTree::Ident(_), [dot, TokenTree::Ident(method), ..]) if is_punct(dot, '.') => {
+            !["contains", "binary_search", "is_empty"].iter().any(|lookup| method == lookup)
+        }
+        (token, _) => matches!(token, TokenTree::Ident(_)),
+    })
+}
+
+/// `fingerprint = "{cmd.id}"` beside `key = "{cmd.id}"`: messages with one key always have one fingerprint.
+fn fingerprint_of_the_key(options: &Options) -> Option<Warning<'static>> {
+    let fingerprint = options.fingerprint.as_ref()?;
+    let identity = [options.key.as_ref(), options.sender.as_ref()];
+    let message = "`fingerprint` has only fields of the key and the sender, so it can never differ, and a key that is \
+                   reused for other content goes unnoticed. List the content instead, as in `fingerprint = \
+                   \"{request.account}/{request.cents}\"`";
+    fingerprint.fields.iter().all(|field| is_among(field, &identity)).then(|| Warning {
+        rule: "fingerprint_of_the_key",
+        span: fingerprint.span,
+        message: message.to_owned(),
+        condition: Condition::Always,
+    })
+}
+
+/// `key = "{event.id.unwrap_or_default()}"`: all the messages without an id have one key.
+///
+/// A sender is exempt, because messages without one are meant to share a default.
+fn default_in_key(options: &Options) -> Vec<Warning<'static>> {
+    let is_default = |step: &Step| matches!(step, Step::Call(method) if method == "unwrap_or_default");
+    let warn = |field: &Field| {
+        let message = format!(
+            "`{}` is the same for every message that lacks the value, so unrelated messages can be skipped as \
+             duplicates of each other. Remove `.unwrap_or_default()`: a template accepts an `Option`, and such a \
+             message then fails with `Error::MissingKey`",
+            field.source
+        );
+        Warning { rule: "default_in_key", span: field.span, message, condition: Condition::Always }
+    };
+    let templates = [options.key.as_ref(), options.entity()];
+    fields(&templates).filter(|field| field.steps.iter().any(is_default)).map(warn).collect()
+}
+
+fn fields<'t>(templates: &[Option<&'t Template>]) -> impl Iterator<Item = &'t Field> {
+    templates.iter().flatten().flat_map(|template| &template.fields)
+}
+
+fn is_among(field: &Field, templates: &[Option<&Template>]) -> bool {
+    fields(templates).any(|other| other.has_same_value(field))
+}

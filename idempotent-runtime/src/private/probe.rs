@@ -1,0 +1,174 @@
+//! Lets generated code ask what type a value has, so that it can warn about some types and not about others.
+//!
+//! A macro sees no types, and its only way to warn is to use something `#[deprecated]`. So each question is two methods
+//! with one name: an inherent method of [`Probe`] that exists only for the types in question, and a method of
+//! [`Fallback`] for all others. The compiler prefers the inherent one.
+
+use std::collections::VecDeque;
+use std::marker::PhantomData;
+use std::ops::Deref;
+
+use sqlx::{Database, Pool, Transaction};
+
+use crate::key::KeyPart;
+
+/// Holds a value whose type is in question. The compiler infers `Route`; see [`LeadsTo`].
+pub struct Probe<T, Route>(T, PhantomData<Route>);
+
+/// Wraps `value`. Its type must already be inferred: the compiler assumes that an unknown type fits the inherent method.
+pub fn probe<T, Route>(value: T) -> Probe<T, Route> {
+    Probe(value, PhantomData)
+}
+
+/// Returns `value`. The first argument gives a probe a place inside an expression.
+pub fn after<T>(_probe: Yes, value: T) -> T {
+    value
+}
+
+impl<T: LeadsTo<AnyPool, Route>, Route> Probe<T, Route> {
+    /// Returns the value, and warns.
+    #[deprecated(
+        note = "this query runs on a pool, outside the handler's transaction. Its writes stay when the handler \
+                         fails, so a retry repeats them, and handlers that wait for a second connection can exhaust \
+                         the pool. Run it on the transaction parameter, as in `.execute(&mut **tx)`. If it is meant to \
+                         run outside, put `#[allow(deprecated)]` on the handler"
+    )]
+    pub fn query_on_pool(self) -> T {
+        self.0
+    }
+
+    /// Returns the value, and warns.
+    #[deprecated(
+        note = "this takes a second connection from a pool, outside the handler's transaction. What it commits \
+                         stays when the handler fails, so a retry repeats it, and handlers that wait for a second \
+                         connection can exhaust the pool. Run the queries on the transaction parameter, as in \
+                         `.execute(&mut **tx)`. If they are meant to run outside, put `#[allow(deprecated)]` on the \
+                         handler"
+    )]
+    pub fn connection_from_pool(self) -> T {
+        self.0
+    }
+}
+
+impl<T: LeadsTo<AnyTransaction, Route>, Route> Probe<T, Route> {
+    /// Warns.
+    #[deprecated(note = "this transaction is never committed, so its writes are rolled back while the message is \
+                         recorded as processed, and a redelivery is skipped. Remove the `begin()` and use the \
+                         transaction parameter, which the library commits, or call `commit()` on this one. If the \
+                         rollback is intended, call `rollback()`, or put `#[allow(deprecated)]` on the handler")]
+    pub fn missing_commit(self) {}
+}
+
+impl<T: KeyPart> Probe<T, Direct> {
+    /// The value can fill a placeholder.
+    pub fn is_key_part(self) -> Yes {
+        Yes
+    }
+}
+
+impl<T: LeadsTo<AnyList, Route>, Route> Probe<T, Route> {
+    /// The value is a `Vec`, a slice, an array or the like.
+    pub fn is_list(self) -> Yes {
+        Yes
+    }
+}
+
+impl<T: LeadsTo<AnyBytes, Route>, Route> Probe<T, Route> {
+    /// The value is a list of bytes.
+    pub fn is_not_bytes(self) -> No {
+        No
+    }
+}
+
+/// The methods of [`Probe`] for all the types that its inherent methods do not cover.
+#[expect(clippy::wrong_self_convention, reason = "the receivers must match those of the inherent methods")]
+pub trait Fallback<T>: Sized {
+    /// Returns the value.
+    fn query_on_pool(self) -> T;
+
+    /// Returns the value.
+    fn connection_from_pool(self) -> T {
+        self.query_on_pool()
+    }
+
+    /// Does nothing.
+    fn missing_commit(self) {}
+
+    /// The value cannot fill a placeholder.
+    fn is_key_part(self) -> No {
+        No
+    }
+
+    /// The value is not a list.
+    fn is_list(self) -> No {
+        No
+    }
+
+    /// The value is not a list of bytes.
+    fn is_not_bytes(self) -> Yes {
+        Yes
+    }
+}
+
+impl<T> Fallback<T> for Probe<T, Direct> {
+    fn query_on_pool(self) -> T {
+        self.0
+    }
+}
+
+/// An answer that generated code can select a method by.
+pub struct Yes;
+
+/// The opposite of [`Yes`].
+pub struct No;
+
+impl Yes {
+    /// Returns `other`.
+    pub fn and<A>(self, other: A) -> A {
+        other
+    }
+}
+
+impl No {
+    /// Returns `No`.
+    #[must_use]
+    pub fn and<A>(self, _other: A) -> Self {
+        self
+    }
+}
+
+/// Implemented by the types of one `Kind`, and by whatever dereferences to them, such as `&Arc<PgPool>`.
+///
+/// `Route` lists the steps from `Self` to that type. Without it, the implementations would overlap.
+pub trait LeadsTo<Kind, Route> {}
+
+/// The route of a type to itself.
+pub struct Direct;
+/// A route that starts with `Deref`.
+pub struct Behind<Route>(Route);
+/// A route that starts inside an `Option`.
+pub struct Inside<Route>(Route);
+
+/// The kind of sqlx's pools.
+pub struct AnyPool;
+/// The kind of sqlx's transactions.
+pub struct AnyTransaction;
+/// The kind of collections whose items have positions.
+pub struct AnyList;
+/// The kind of byte strings.
+pub struct AnyBytes;
+
+impl<T: Deref<Target: LeadsTo<Kind, Route>> + ?Sized, Kind, Route> LeadsTo<Kind, Behind<Route>> for T {}
+
+impl<DB: Database> LeadsTo<AnyPool, Direct> for Pool<DB> {}
+
+impl<DB: Database> LeadsTo<AnyTransaction, Direct> for Transaction<'_, DB> {}
+
+impl<T> LeadsTo<AnyList, Direct> for [T] {}
+impl<T, const N: usize> LeadsTo<AnyList, Direct> for [T; N] {}
+impl<T> LeadsTo<AnyList, Direct> for VecDeque<T> {}
+impl<T: LeadsTo<AnyList, Route>, Route> LeadsTo<AnyList, Inside<Route>> for Option<T> {}
+
+impl LeadsTo<AnyBytes, Direct> for [u8] {}
+impl<const N: usize> LeadsTo<AnyBytes, Direct> for [u8; N] {}
+impl<T: LeadsTo<AnyBytes, Route>, Route> LeadsTo<AnyBytes, Inside<Route>> for Option<T> {}

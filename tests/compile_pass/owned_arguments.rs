@@ -121,6 +121,27 @@ async fn opaque_result(_tx: &mut SqliteTransaction<'_>, id: u8, buffer: Buffer<'
     Ok(buffer.0.as_str())
 }
 
+/// These only look as if they took a field, and the fields are not `Sync`.
+#[idempotent(key = "{id}")]
+async fn borrows_fields<T: Copy>(
+    tx: &mut SqliteTransaction<'_>,
+    id: u8,
+    matched: Guard,
+    compared: Guard,
+    generic: (T, u8),
+) -> sqlx::Result<T> {
+    query("SELECT 1").execute(&mut **tx).await?;
+    match matched.uses {
+        ref uses if *uses == compared.uses => uses.set(1),
+        _ => {}
+    }
+    Ok(generic.0)
+}
+
+fn spawn_generic<T: Copy + Send + 'static>(pool: SqlitePool, guard: fn() -> Guard, value: T) {
+    tokio::spawn(async move { borrows_fields(&pool, 1, guard(), guard(), (value, 1)).await });
+}
+
 fn spawn(pool: SqlitePool, guard: fn() -> Guard) {
     tokio::spawn(async move {
         only_borrowed(&pool, guard()).await?;

@@ -4,13 +4,13 @@
 //! closure takes only what the body moves, and borrows the rest. A shared borrow would need `Sync` for the future to be
 //! `Send`, so the closure first borrows each argument mutably, which needs only `Send`.
 
-use proc_macro2::{Delimiter, Ident, Span, TokenStream, TokenTree};
+use proc_macro2::{Delimiter, Ident, Spacing, Span, TokenStream, TokenTree};
 use quote::{ToTokens as _, quote_spanned};
 use syn::ext::IdentExt as _;
 use syn::{FnArg, Pat, Signature, Token, Type};
 
 use super::closure;
-use crate::syntax::{contains_ident, is_mutable_reference, is_primitive, is_punct, is_shared_reference};
+use crate::syntax::{contains_ident, is_mutable_reference, is_primitive, is_punct, is_shared_reference, last_segment};
 use crate::validate::{Each, Handler, Options, Variable};
 
 /// The statements that a closure without `move` needs.
@@ -53,7 +53,9 @@ pub(super) fn borrow_arguments(signature: &mut Signature, handler: &Handler, opt
         } else if variable.declared_mut.is_some() {
             captures.in_closure.extend(closure::rebind(variable));
         } else if is_mutable_reference(&variable.ty) && usage != Usage::Unused {
-            captures.in_closure.extend(quote_spanned!(span=> #(#conditions)* let _ = &mut *#name;));
+            // A move that never runs makes the closure take the reference itself, so that a result can borrow from it.
+            let force_move = quote_spanned!(span=> if false { let _ = { #name }; ::core::unreachable!() });
+            captures.in_closure.extend(quote_spanned!(span=> #(#conditions)* { #force_move };));
         }
     }
     Some(captures)
@@ -64,7 +66,9 @@ impl Captures {
         let span = Span::mixed_site();
         let (name, conditions) = (variable.name_in_body(), &variable.conditions);
         self.before_closure.extend(closure::rebind(variable));
-        if usage != Usage::Other {
+        // In a generic type, a field that is only copied may lack `Sync`, or lie behind a `Deref`.
+        let is_plain = last_segment(&variable.ty).is_some_and(|segment| segment.arguments.is_empty());
+        if usage == Usage::Unused || (usage == Usage::TakesFields && is_plain) {
             return;
         }
         if variable.declared_mut.is_none() {
@@ -156,7 +160,14 @@ fn is_in_format_string(text: &str, name: &Ident) -> bool {
 
 /// Matches the tokens around `job` in `send(job.payload)` and `job.payload.into_bytes()`, but not in `&job.payload`.
 fn takes_field(before: &[TokenTree], mut after: &[TokenTree]) -> bool {
-    if before.last().is_some_and(|last| is_punct(last, '&') || is_punct(last, '*') || last.to_string() == "mut") {
+    let is_loop = matches!(before.last(), Some(TokenTree::Ident(word)) if word == "in");
+    let starts_value = match before {
+        // The end of a comparison, which borrows.
+        [.., TokenTree::Punct(first), TokenTree::Punct(_)] if first.spacing() == Spacing::Joint => false,
+        [.., last] => is_loop || [',', ':', '='].into_iter().any(|char| is_punct(last, char)),
+        [] => true,
+    };
+    if !starts_value {
         return false;
     }
     let mut has_field = false;
@@ -171,7 +182,7 @@ fn takes_field(before: &[TokenTree], mut after: &[TokenTree]) -> bool {
     }
     has_field
         && match after.first() {
-            Some(TokenTree::Group(group)) => group.delimiter() == Delimiter::Brace,
+            Some(TokenTree::Group(group)) => is_loop && group.delimiter() == Delimiter::Brace,
             Some(next) => is_punct(next, ',') || is_punct(next, ';'),
             None => true,
         }

@@ -32,8 +32,8 @@ const SERVICE_UNAVAILABLE: u16 = 503;
 /// A foreign key or unique violation gets 500 too, because the library cannot know whose fault it is. If it means that
 /// the request is wrong, as with an unknown account, return a `dead_letter` or an error with a status of your own.
 ///
-/// The cause is found through `anyhow`, boxes and `#[error(transparent)]`, with the
-/// [limit](is_transient#wrapped-errors) that `is_transient` has.
+/// The cause is found through `anyhow`, boxes and `#[error(transparent)]`, as it is for
+/// [`is_transient`](is_transient#wrapped-errors).
 ///
 /// ```
 /// use idempotent_runtime::{Claim, dead_letter, http_status};

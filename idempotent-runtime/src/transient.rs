@@ -44,26 +44,21 @@ use crate::store::errors::has_transient_code;
 ///
 /// # Wrapped errors
 ///
-/// The cause is found through `anyhow`, boxes and your own error types, with one limit. `#[error(transparent)]` hides
-/// the [`sqlx::Error`] and exposes only its source, and so does converting an `anyhow::Error` to a box. That is enough
-/// for database errors, lost connections and this library's errors. But `PoolTimedOut` and `WorkerCrashed` have no
-/// source, so they count as unknown errors, as does an `Io` error of another kind, such as a failed DNS lookup.
-///
-/// A database that is down usually shows as `PoolTimedOut`, so give the variant a message of its own:
-///
-/// ```
-/// #[derive(Debug, thiserror::Error)]
-/// enum AppError {
-///     #[error("{0}")] // instead of `transparent`
-///     Database(#[from] sqlx::Error),
-/// }
-///
-/// assert!(idempotent_runtime::is_transient(&AppError::from(sqlx::Error::PoolTimedOut)));
-/// ```
+/// The cause is found through `anyhow`, boxes and your own error types. `#[error(transparent)]` hides the
+/// [`sqlx::Error`] and exposes only its source, and so does converting an `anyhow::Error` to a box. Database errors, lost
+/// connections, pool timeouts and this library's errors are still recognised. `WorkerCrashed`, and an `Io` error of another
+/// kind, such as a failed DNS lookup, then count as unknown errors.
 #[must_use]
 pub fn is_transient(error: &(dyn StdError + 'static)) -> bool {
     // The outermost recognized error decides.
-    Disposition::of(error) == Disposition::Retry && causes(error).find_map(is_transient_cause).unwrap_or(false)
+    Disposition::of(error) == Disposition::Retry
+        && causes(error).find_map(is_transient_cause).unwrap_or_else(|| hides_pool_timeout(error))
+}
+
+/// A database that is down usually shows as `PoolTimedOut`, which has no code and no source. A transparent wrapper leaves
+/// only its text. Unlike a server's message, that is a constant, which can be taken from sqlx itself.
+fn hides_pool_timeout(error: &(dyn StdError + 'static)) -> bool {
+    causes(error).last().is_some_and(|cause| cause.to_string() == sqlx::Error::PoolTimedOut.to_string())
 }
 
 /// Classifies one error in a chain of sources. Returns `None` to leave the decision to its source.

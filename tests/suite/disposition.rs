@@ -12,7 +12,7 @@ use crate::Db;
 use crate::suite::harness::{World, claim, deliver_to, record};
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum AppError {
+enum AppError {
     #[error("the delivery failed")]
     Source(#[from] sqlx::Error),
     #[error(transparent)]

@@ -10,7 +10,7 @@ use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _};
 
 use crate::Db;
-use crate::suite::disposition::{AppError, WRAPPERS};
+use crate::suite::disposition::WRAPPERS;
 use crate::suite::harness::{World, claim, deliver_to, record};
 
 /// Asserts what both functions say about an error in every wrapper.
@@ -69,28 +69,15 @@ async fn a_read_only_database_is_transient() {
 }
 
 #[tokio::test]
-async fn a_pool_timeout_is_transient_unless_its_variant_is_hidden() {
+async fn a_pool_timeout_is_transient() {
     let world = World::new().await;
     let options = PoolOptions::<Db>::new().acquire_timeout(Duration::ZERO);
     let pool = options.connect_lazy(world.database.url()).unwrap();
     let timed_out = async || deliver_to(&pool, "m", async |_| Ok(())).await.unwrap_err();
 
-    let visible: [Box<dyn StdError>; _] = [
-        timed_out().await.into(),
-        AppError::from(timed_out().await).into(),
-        Box::new(Box::new(timed_out().await)),
-        Box::new(Arc::new(timed_out().await)),
-        io::Error::other(timed_out().await).into(),
-        anyhow::Error::from(timed_out().await).context("granting credit").into(),
-    ];
-    for error in visible {
-        assert_eq!((is_transient(&*error), http_status(&*error)), (true, 503), "{error:?}");
-    }
-    assert!(is_transient(anyhow::Error::from(timed_out().await).as_ref()));
-
-    // The documented limit: only the text is left, and text never decides.
-    assert_eq!(http_status(&AppError::Transparent(timed_out().await)), 500);
-    assert_eq!(http_status(anyhow::anyhow!(timed_out().await.to_string()).as_ref()), 500);
+    assert_classified(true, 503, timed_out).await;
+    assert!(is_transient(&Arc::new(timed_out().await)));
+    assert!(!is_transient(anyhow::anyhow!("no pool timed out while waiting for an open connection").as_ref()));
 }
 
 #[tokio::test]

@@ -15,6 +15,7 @@ use crate::pipeline::delivery::validate;
 use crate::pipeline::nesting::reported_index;
 use crate::store::rows::PrimaryKey;
 use crate::telemetry;
+use crate::transient::is_transient;
 
 /// An error or a panic.
 pub(super) enum Stop<E> {
@@ -108,10 +109,8 @@ impl<T, E: From<sqlx::Error>> Messages<T, E> {
     pub(super) fn abort(&mut self, error: sqlx::Error) {
         if self.must_be_returned {
             for index in 0..self.pending.len() {
-                // `sqlx::Error` cannot be cloned.
-                let copy = || Stop::from(sqlx::Error::from(io::Error::other(error.to_string())));
                 let Some(message) = &mut self.pending[index] else { continue };
-                message.stop.get_or_insert_with(copy);
+                message.stop.get_or_insert_with(|| copy_outage(&error).into());
             }
             return;
         }
@@ -133,6 +132,15 @@ impl<T, E: From<sqlx::Error>> Messages<T, E> {
             Some(error) => Err(error),
             None => Ok(self.results.into_iter().map(result).collect()),
         }
+    }
+}
+
+/// Copies the text of an error, which cannot be cloned, and whether it is transient.
+fn copy_outage(error: &sqlx::Error) -> sqlx::Error {
+    if is_transient(error) {
+        io::Error::new(io::ErrorKind::ConnectionAborted, error.to_string()).into()
+    } else {
+        sqlx::Error::Protocol(error.to_string())
     }
 }
 

@@ -165,8 +165,9 @@ impl<'p, DB: BatchStore> Attempts<'p, DB> {
         };
         Turn::succeed(&mut self.turn);
         delivery.work.decisions = vec![Decision::Duplicate { value: None }];
-        duplicates::compare_with_stored::<DB>(connection, delivery).await?;
-        with_timeout(DB::end_skipped(connection, self.server, Some(claim))).await
+        let is_known_to_exist = duplicates::compare_with_stored::<DB>(connection, delivery).await?;
+        let unconfirmed = (!is_known_to_exist).then_some(claim);
+        with_timeout(DB::end_skipped(connection, self.server, unconfirmed)).await
     }
 
     /// Retries after a transient error. That is safe, because the handler has not run.

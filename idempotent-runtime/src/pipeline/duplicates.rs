@@ -8,10 +8,12 @@ use crate::store::rows::PrimaryKey;
 use crate::store::timeout::with_timeout;
 
 /// Reads the stored claims of the duplicates that have a fingerprint to compare or a value to replay.
+///
+/// Returns whether it has read any.
 pub(super) async fn compare_with_stored<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &mut Delivery<'_>,
-) -> sqlx::Result<()> {
+) -> sqlx::Result<bool> {
     let mut duplicates = Vec::new();
     for (index, claim) in delivery.claims.iter().enumerate() {
         let needs_original = delivery.mode != Mode::Each && (delivery.replays || claim.fingerprint.is_some());
@@ -20,9 +22,11 @@ pub(super) async fn compare_with_stored<DB: Store>(
         }
     }
 
+    let mut has_read = false;
     for chunk in duplicates.chunks(DB::MAX_ROWS) {
         let keys: Vec<_> = chunk.iter().map(|(_, key)| *key).collect();
         let stored = with_timeout(DB::fetch_duplicates(connection, &keys)).await?;
+        has_read |= !stored.is_empty();
         let stored: HashMap<_, _> = stored.iter().map(|claim| (claim.primary_key(), claim)).collect();
         for &(index, key) in chunk {
             // A purge may have deleted it since the insert.
@@ -34,7 +38,7 @@ pub(super) async fn compare_with_stored<DB: Store>(
             };
         }
     }
-    Ok(())
+    Ok(has_read)
 }
 
 /// Decides about a message that has the same key as `original`, which runs earlier in this delivery.

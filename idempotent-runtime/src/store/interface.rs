@@ -135,8 +135,8 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
 
     /// Ends a transaction that found no new message. On success, the commits this connection observed are durable.
     ///
-    /// `rejected` is a claim that made [`begin`](Self::begin) fail with a unique violation. Returns `false` if that claim
-    /// does not exist, so that the violation came from an index that the application added.
+    /// `rejected` is a claim that made [`begin`](Self::begin) fail with a unique violation, and that has not been read
+    /// since. Returns `false` if it does not exist, so that the violation came from an index that the application added.
     fn end_skipped(
         connection: &mut Self::Connection,
         server: Server,

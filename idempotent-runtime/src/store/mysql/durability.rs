@@ -60,23 +60,29 @@ fn needs_sync(server: Server) -> String {
     format!("({} AND @idempotent_two_phase) IS NOT TRUE", has_synced_binlog(server))
 }
 
+/// On MySQL, a duplicate ends the request that begins the transaction before it has restored the lock wait.
+fn restore_settings(server: Server) -> String {
+    match server {
+        Server::MariaDb => RESTORE_AUTOCOMMIT.to_owned(),
+        _ => format!("{RESTORE_AUTOCOMMIT}; {RESTORE_SESSION}"),
+    }
+}
+
 /// Returns whether another delivery wrote this claim. If so, it is durable and the transaction has ended.
 pub(super) async fn confirm_duplicate(
     connection: &mut MySqlConnection,
     server: Server,
     claim: NewClaim<'_>,
 ) -> sqlx::Result<bool> {
-    let mut sql = format!(
+    let sql = format!(
         "SELECT {} AS needs_sync FROM processed_messages WHERE (consumer, sender, `key`) = ({}) AND token <> {}; \
          ROLLBACK; \
-         {RESTORE_AUTOCOMMIT}",
+         {}",
         needs_sync(server),
         key_literals(claim.primary_key),
-        claim.token
+        claim.token,
+        restore_settings(server)
     );
-    if server != Server::MariaDb {
-        sql = format!("{sql}; {RESTORE_SESSION}");
-    }
     let rows = connection.fetch_all(AssertSqlSafe(sql)).await?;
     let Some(row) = rows.first() else { return Ok(false) };
     if row.try_get("needs_sync")? {
@@ -92,10 +98,11 @@ pub(super) async fn roll_back_and_sync(connection: &mut MySqlConnection, server:
          SET autocommit = 0, @idempotent_sync = {}; \
          {}; \
          COMMIT; \
-         {RESTORE_AUTOCOMMIT}; \
+         {}; \
          SELECT {} AND @idempotent_two_phase IS NULL AS should_detect",
         needs_sync(server),
         write_sync_row(server),
+        restore_settings(server),
         has_synced_binlog(server)
     );
     let rows = connection.fetch_all(AssertSqlSafe(sql)).await?;

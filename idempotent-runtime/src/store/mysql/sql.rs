@@ -130,11 +130,16 @@ pub(super) fn upsert_positions(positions: &[NewPosition<'_>], on_conflict: OnCon
     let assignments = match on_conflict {
         OnConflict::Keep => "number = number",
         OnConflict::Advance { ties, format_1_divisor } => {
-            let last = format!("IF(token = {FORMAT_1_TOKEN}, number DIV {format_1_divisor}, number)");
-            // Assignments run from left to right, so the later ones see the new token.
-            let advances = format!("token = VALUES(token) OR {last} {} VALUES(number)", precedes(ties));
+            // The server parses this for every delivery, so it leaves out a division by one.
+            let last = match format_1_divisor {
+                1 => "number",
+                _ => &format!("IF(token = {FORMAT_1_TOKEN}, number DIV {format_1_divisor}, number)"),
+            };
+            let follows = format!("{last} {} VALUES(number)", precedes(ties));
+            // Assignments run from left to right by default, and the later ones then see the new token.
+            let advances = format!("token = VALUES(token) OR {follows}");
             &format!(
-                "token = IF({advances}, VALUES(token), token),
+                "token = IF({follows}, VALUES(token), token),
                 updated_at = IF({advances}, VALUES(updated_at), updated_at),
                 number = IF({advances}, VALUES(number), number)"
             )

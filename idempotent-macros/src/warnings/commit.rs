@@ -34,9 +34,10 @@ pub(super) fn missing_commit(local: &Local, rest: &[Stmt]) -> Option<Stmt> {
         fate = fate.max(find_fate(statement.to_token_stream(), name, Branch::Main));
     }
 
-    let conditions = local.attrs.iter().filter(|attribute| is_cfg(attribute));
+    // The probe is a statement of its own, so an `#[allow]` on the `let` would not reach it.
+    let attributes = local.attrs.iter().filter(|attribute| is_cfg(attribute) || attribute.path().is_ident("allow"));
     let method = Ident::new("missing_commit", begin.span());
-    let probe = quote_spanned!(Span::mixed_site()=> #(#conditions)* { __probe(&#name).#method(); });
+    let probe = quote_spanned!(Span::mixed_site()=> #(#attributes)* { __probe(&#name).#method(); });
     (fate == Fate::Borrowed).then(|| Stmt::Expr(Expr::Verbatim(probe), Some(syn::token::Semi::default())))
 }
 

@@ -46,3 +46,10 @@ async fn one_statement(_tx: &mut SqliteTransaction<'_>, replica: &SqlitePool, id
     let row = query("").fetch_optional(replica).await?;
     Ok(row.is_some())
 }
+
+#[idempotent(key = "{id}")]
+async fn one_transaction(db: &mut SqliteTransaction<'_>, id: u8) -> sqlx::Result<()> {
+    #[allow(deprecated)]
+    let mut dry_run = db.begin().await?;
+    query("").execute(&mut *dry_run).await.map(drop)
+}

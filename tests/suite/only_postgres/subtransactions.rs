@@ -1,6 +1,7 @@
 //! A batch keeps each transaction within the 64 subtransactions that PostgreSQL tracks in memory.
 
 use std::collections::HashMap;
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use idempotent_runtime::{Claim, deliver_batch, join};
@@ -23,6 +24,7 @@ async fn largest_group(
     size: usize,
     body: impl AsyncFn(&mut Tx<'_>, usize) -> sqlx::Result<()>,
 ) -> usize {
+    log::start();
     let mut groups = HashMap::new();
     for first in [0, size] {
         let claims = (first..first + size).map(|id| Claim::new("tests", id));
@@ -38,14 +40,20 @@ async fn largest_group(
     groups.into_values().max().unwrap()
 }
 
+/// A body that takes 100 ms makes groups smaller too, so on a slow server only the upper bound holds.
+fn assert_size(largest: usize, expected: RangeInclusive<usize>) {
+    let was_slow = reasons_for_not_sharing("100 ms") > 0;
+    let is_expected = expected.contains(&largest) || (was_slow && largest < *expected.start());
+    assert!(is_expected, "{largest} messages instead of {expected:?}\n{}", log::text());
+}
+
 #[tokio::test]
 async fn each_joined_delivery_counts() {
     let world = World::new().await;
-    log::start();
     let largest = largest_group(&world, 150, async |tx, id| {
         join(tx, &Claim::new("tests.inner", id)?, async |tx| record(tx, "m").await).await.map(drop)
     });
-    assert!((16..=58).contains(&largest.await));
+    assert_size(largest.await, 16..=58);
     assert_eq!(reasons_for_not_sharing("subtransactions"), 1, "{}", log::text());
 }
 
@@ -61,7 +69,7 @@ async fn deliveries_that_a_joined_one_joins_count() {
         };
         join(tx, &Claim::new("tests.middle", id)?, middle).await.map(drop)
     });
-    assert!((4..=58 / 4).contains(&largest.await));
+    assert_size(largest.await, 4..=58 / 4);
 }
 
 #[tokio::test]
@@ -80,7 +88,7 @@ async fn savepoints_that_a_body_leaves_count() {
             most_locks.fetch_max(fetch_number(tx, COUNT_LOCKS).await?, Ordering::Relaxed);
             Ok(())
         });
-        assert!(largest.await > 1, "{rollbacks} rollbacks");
+        assert_size(largest.await, 2..=58);
         assert!(most_locks.into_inner() <= 65, "{rollbacks} rollbacks");
     }
 }

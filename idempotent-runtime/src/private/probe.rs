@@ -12,7 +12,7 @@ use sqlx::{Database, Pool, Transaction};
 
 use crate::key::KeyPart;
 
-/// Holds a value whose type is in question. The compiler infers `Route`; see [`LeadsTo`].
+/// Holds a value whose type is in question. The compiler infers `Route`; see `LeadsTo`.
 pub struct Probe<T, Route>(T, PhantomData<Route>);
 
 /// Wraps `value`. Its type must already be inferred: the compiler assumes that an unknown type fits the inherent method.

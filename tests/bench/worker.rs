@@ -38,7 +38,10 @@ pub(crate) struct Worker<DB: Backend> {
 pub(crate) async fn serve<DB: Backend>(pool: &Pool<DB>, method: Method, load: Load) -> Result<()> {
     // SQLite keeps its first plan, and its waiting writers make a longer warm-up slow.
     let connections = if DB::NAME == "SQLite" { 0 } else { connection_count(pool, load) };
-    let mut workers = create(pool, method, Load { workload: Workload::New, ..load }).await?;
+    let mut workers = create(pool, method, load).await?;
+    for worker in &mut workers {
+        worker.workload = Workload::New;
+    }
     // This also stores the claims that `Workload::Duplicates` repeats.
     turns::warm_up(&mut workers, connections).await?;
     for worker in &mut workers {

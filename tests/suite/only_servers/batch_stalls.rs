@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, deliver_batch};
+use idempotent_runtime::{Claim, Isolation, deliver_batch};
 use sqlx::Executor as _;
 use tokio::time::timeout;
 
@@ -13,12 +13,13 @@ use crate::suite::log;
 const UPDATE: &str = "UPDATE counters SET calls = calls + 1 WHERE id = 1";
 
 /// Each body calls a service that updates a row, and then runs `statement` on that row itself.
-async fn assert_finishes(statement: &'static str) {
+async fn assert_finishes(statement: &'static str, isolation: Option<Isolation>) {
     let world = World::new().await;
     world.run("CREATE TABLE counters (id int PRIMARY KEY, calls int); INSERT INTO counters VALUES (1, 0)").await;
     log::start();
     for call in 0..2 {
         let claims = (0..3).map(|index| Claim::new("tests", (call, index)));
+        let claims = claims.map(|claim| Ok(isolation.into_iter().fold(claim?, Claim::isolation)));
         let batch = deliver_batch(&world.pool, claims, async |tx, _| {
             world.pool.execute(UPDATE).await?;
             tx.execute(statement).await?;
@@ -30,17 +31,21 @@ async fn assert_finishes(statement: &'static str) {
     }
     assert_eq!(world.effects().await, 6);
     world.assert_pool_is_healthy("after a cancelled body").await;
-    if statement == UPDATE {
-        assert_eq!(reasons_for_not_sharing("was cancelled after 2 seconds"), 1, "{}", log::text());
-    }
 }
 
 #[tokio::test]
 async fn body_updates_a_row_that_its_service_updates() {
-    assert_finishes(UPDATE).await;
+    assert_finishes(UPDATE, None).await;
+}
+
+/// At stricter levels, MariaDB's `innodb_snapshot_isolation` reports a conflict before anything can stall.
+#[tokio::test]
+async fn the_log_says_that_a_body_was_cancelled() {
+    assert_finishes(UPDATE, Some(Isolation::ReadCommitted)).await;
+    assert_eq!(reasons_for_not_sharing("was cancelled after 2 seconds"), 1, "{}", log::text());
 }
 
 #[tokio::test]
 async fn body_reads_a_row_that_its_service_updates() {
-    assert_finishes("SELECT calls FROM counters WHERE id = 1").await;
+    assert_finishes("SELECT calls FROM counters WHERE id = 1", None).await;
 }

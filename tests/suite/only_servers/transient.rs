@@ -52,7 +52,8 @@ async fn a_session_that_the_server_ends_is_transient() {
     assert_classified(true, 503, async || {
         let delivery = deliver_to(&world.pool, "m", async |tx| {
             let session = sqlx::query_scalar(crate::SESSION).fetch_one(&mut **tx).await?;
-            tx.execute(AssertSqlSafe(crate::kill(session))).await?;
+            // From another session, because on Galera `KILL` commits the transaction that runs it.
+            world.run(&crate::kill(session)).await;
             record(tx, "m").await
         });
         delivery.await.unwrap_err()

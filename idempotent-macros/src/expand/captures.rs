@@ -66,9 +66,7 @@ impl Captures {
         let span = Span::mixed_site();
         let (name, conditions) = (variable.name_in_body(), &variable.conditions);
         self.before_closure.extend(closure::rebind(variable));
-        // In a generic type, a field that is only copied may lack `Sync`, or lie behind a `Deref`.
-        let is_plain = last_segment(&variable.ty).is_some_and(|segment| segment.arguments.is_empty());
-        if usage == Usage::Unused || (usage == Usage::TakesFields && is_plain) {
+        if usage == Usage::Unused {
             return;
         }
         if variable.declared_mut.is_none() {
@@ -79,7 +77,14 @@ impl Captures {
                 self.before_closure.extend(quote_spanned!(span=> #(#conditions)* let mut #name = { #name };));
             }
         }
-        self.in_closure.extend(quote_spanned!(span=> #(#conditions)* let _ = &mut #name;));
+        let borrow = quote_spanned!(span=> #(#conditions)* let _ = &mut #name;);
+        // In a generic type, a field that is only copied may lack `Sync`, or lie behind a `Deref`.
+        let is_plain = last_segment(&variable.ty).is_some_and(|segment| segment.arguments.is_empty());
+        if usage == Usage::TakesFields && is_plain {
+            self.in_closure.extend(before_edition_2021(&borrow, name.span()));
+        } else {
+            self.in_closure.extend(borrow);
+        }
     }
 
     /// Filters the `Vec` of `each` in place, so that it too stays outside the closure.
@@ -94,6 +99,21 @@ impl Captures {
         self.before_closure.extend(quote_spanned!(span=> let mut #name = { #items };));
         self.in_closure.extend(quote_spanned!(span=> #runtime::__private::retain_new(__work, &mut #name);));
     }
+}
+
+/// Keeps a statement only in the editions whose closures capture a whole variable when they use one of its fields.
+///
+/// A procedural macro cannot ask for the edition. But the `pat` fragment changed in the same one, and has matched
+/// alternatives since. A macro whose definition has the user's span follows the user's edition.
+fn before_edition_2021(statement: &TokenStream, user_span: Span) -> TokenStream {
+    let definition = quote_spanned! {user_span=>
+        macro_rules! __before_edition_2021 {
+            ($pattern:pat) => {};
+            (_ | _) => { #statement };
+        }
+    };
+    let call = quote_spanned!(user_span=> __before_edition_2021!(_ | _););
+    quote_spanned!(Span::mixed_site()=> { #definition #call };)
 }
 
 /// The type of a variable inside a pattern is unknown, so it counts as owned.
@@ -130,7 +150,8 @@ fn make_mutable(signature: &mut Signature, name: &Ident) {
             },
             FnArg::Receiver(_) => continue,
         };
-        mutability.get_or_insert(Token![mut](name.span()));
+        // With the macro's span, an edition that does not need the `mut` does not warn about it.
+        mutability.get_or_insert(Token![mut](Span::mixed_site().located_at(name.span())));
     }
 }
 

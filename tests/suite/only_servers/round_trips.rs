@@ -92,6 +92,14 @@ async fn isolation_and_wait_add_none() {
 }
 
 #[tokio::test]
+async fn occurred_at_adds_none_to_several_messages() {
+    let world = World::new().await;
+    let dated = |round, index| claim("dated").sender((round, index)).occurred_at(SystemTime::now());
+    let plain = |round, index| claim("plain").sender((round, index));
+    assert_eq!(count_each(&world, 10, dated).await, count_each(&world, 10, plain).await);
+}
+
+#[tokio::test]
 async fn sequences_take_as_many_for_a_large_batch_as_for_a_small_one() {
     let mut counts = Vec::new();
     for size in [4, 400] {

@@ -1,8 +1,9 @@
-//! Expiry depends on neither the session's time zone nor the client's clock.
+//! Expiry depends on the database's clock when the claim is inserted, not on a time zone or the client's clock.
 
 use std::time::{Duration, SystemTime};
 
-use idempotent_runtime::{Outcome, deliver, purge};
+use idempotent_runtime::{Error, Outcome, deliver, deliver_each, purge};
+use tokio::time::sleep;
 
 use crate::suite::harness::{World, beginning_with, claim, record};
 
@@ -50,4 +51,26 @@ async fn expiry_uses_the_database_clock() {
     let later = beginning_with(in_session).connect(world.database.url()).await.unwrap();
     assert_eq!(purge(&later).await.unwrap(), 1);
     assert_eq!(deliver(&world.pool, &kept, async |tx| record(tx, "m").await).await.unwrap(), Outcome::Duplicate);
+}
+
+/// A purge may delete a message's old claim up to the moment of the insert, so an earlier reading could run it twice.
+#[tokio::test]
+async fn a_message_that_expires_while_it_waits_is_refused() {
+    const TIME_LEFT: Duration = Duration::from_millis(300);
+    let world = World::new().await;
+    for keys in [&["a"][..], &["a", "b"]] {
+        let mut holder = world.pool.begin().await.unwrap();
+        assert!(claim("a").insert(&mut holder).await.unwrap());
+
+        let time = SystemTime::now() - HOUR + TIME_LEFT;
+        let messages = keys.iter().map(|key| (claim(key).retention(HOUR).wait(HOUR).occurred_at(time), ())).collect();
+        let delivery = deliver_each(&world.pool, messages, async |tx, _| record(tx, "m").await);
+        let (result, ()) = tokio::join!(delivery, async {
+            sleep(2 * TIME_LEFT).await;
+            holder.rollback().await.unwrap();
+        });
+        let error = result.unwrap_err();
+        assert!(matches!(Error::find(&error), Some(Error::Expired { .. })), "{keys:?}: {error}");
+    }
+    assert_eq!((world.effects().await, world.claims().await), (0, 0));
 }

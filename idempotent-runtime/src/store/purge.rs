@@ -7,7 +7,7 @@
 //! That does not help among claims with the same expiry, such as those of an import, because the index cannot be
 //! entered in the middle of them. There each batch is twice as large as the last, which keeps the total work linear.
 
-pub(super) const NORMAL_BATCH: u32 = 500;
+const NORMAL_BATCH: u32 = 500;
 
 /// Keeps a batch well within the reply timeout. Claims with one expiry are indexed in the order of the table, so
 /// deleting them takes little I/O.

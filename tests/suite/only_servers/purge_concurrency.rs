@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use idempotent_runtime::{deliver, migrate, purge};
-use servers::{Server, eventually};
+use servers::{Proxy, Server, eventually};
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _, Pool, Row as _};
 use tokio::time::timeout;
@@ -93,6 +93,22 @@ async fn purge_skips_locked_claims_that_fill_several_batches() {
         other.commit().await.unwrap();
         assert_eq!(purge(&world.pool).await.unwrap(), 1100, "expiry {seconds}");
     }
+}
+
+/// Every batch steps over the deleted claims that share its expiry, so their number must not grow with the claims.
+#[tokio::test]
+async fn purge_takes_few_batches_for_claims_with_one_expiry() {
+    let mut round_trips = Vec::new();
+    for thousands in [4, 16] {
+        let world = World::new().await;
+        insert_expired(&world.pool, thousands, "0").await;
+        let proxy = Proxy::start(world.database.url()).await;
+        let pool = PoolOptions::<Db>::new().max_connections(1).connect(proxy.url()).await.unwrap();
+        proxy.reset();
+        assert_eq!(purge(&pool).await.unwrap(), u64::from(thousands) * 1000);
+        round_trips.push(proxy.round_trips());
+    }
+    assert!(round_trips[1] < 2 * round_trips[0], "{round_trips:?}");
 }
 
 /// The server is private because InnoDB counts its reads for the whole server.

@@ -1,14 +1,12 @@
 //! Deletes a batch of expired claims on PostgreSQL and Citus.
 //!
-//! Batches use `READ COMMITTED` whatever the default is, so that concurrent purges do not conflict.
+//! Batches use `READ COMMITTED` whatever the default is, so that concurrent purges do not conflict. They return
+//! their last expiry through JSON, which writes a timestamp with its offset whatever the session's `DateStyle` is.
 
 use sqlx::{AssertSqlSafe, Executor as _, PgConnection, Postgres};
 
-use crate::store::purge::{NORMAL_BATCH, PurgeCursor, read_batch};
-use crate::store::request::{fetch_last_value, fetch_text};
-
-/// JSON writes a timestamp with its offset, whatever the session's `DateStyle` is.
-const LAST_EXPIRY: &str = "to_json(max(expires_at)) #>> '{}'";
+use crate::store::purge::{PurgeCursor, read_batch};
+use crate::store::request::fetch_text;
 
 /// Deleting by `ctid` saves an index lookup for each row, and `tableoid` tells partitions apart.
 ///
@@ -34,45 +32,45 @@ pub(super) async fn delete_batch(connection: &mut PgConnection, cursor: &mut Pur
                 AND (tableoid, ctid) IN (SELECT table_id, row_id FROM expired)
             RETURNING expires_at
         )
-        SELECT {LAST_EXPIRY}, count(*) FROM deleted;
+        SELECT to_json(max(expires_at)) #>> '{{}}', count(*) FROM deleted;
         COMMIT"
     );
     read_batch(&fetch_text::<Postgres>(connection, &sql).await?, cursor)
 }
 
-/// Citus cannot lock rows across shards. The expiry is checked twice instead, in case another purge deleted a row and
-/// its key was claimed again.
+/// Citus cannot lock rows across shards, and the planner's settings do not reach its workers. So this finds the last claim
+/// of the batch, and then deletes the range up to it. Without a join, no plan can compare each claim with every other.
 ///
-/// The planner's settings do not reach the workers. Finding the batch's last expiry first gives them a narrow range to
-/// delete from, whichever plan they choose. Batches do not grow, because a plan may compare each of their rows with every
-/// other.
+/// The `DELETE` checks the expiry again, in case another purge deleted a claim and its key was claimed again.
 pub(super) async fn delete_batch_on_citus(
     connection: &mut PgConnection,
     cursor: &mut PurgeCursor,
 ) -> sqlx::Result<u64> {
-    let is_expired = is_expired(cursor);
-    let find_end = format!(
-        "SELECT {LAST_EXPIRY} FROM (
-            SELECT expires_at FROM processed_messages WHERE {is_expired} ORDER BY expires_at LIMIT {NORMAL_BATCH}
-        ) AS batch"
-    );
-    let last_expiry = fetch_last_value::<Postgres>(connection, &find_end).await?;
-    if last_expiry.is_empty() {
-        return Ok(0);
-    }
+    /// Orders claims with the same expiry. Unlike the key itself, a number can be written into the next statement.
+    const TIEBREAK: &str = "hashtext(consumer || sender || key)";
 
-    let is_in_batch = format!("{is_expired} AND expires_at <= '{last_expiry}'");
+    let (is_expired, limit) = (is_expired(cursor), cursor.limit);
+    let find_last = format!(
+        "SELECT to_json(expires_at) #>> '{{}}', tiebreak FROM (
+            SELECT expires_at, {TIEBREAK} AS tiebreak FROM processed_messages
+            WHERE {is_expired}
+            ORDER BY expires_at, tiebreak LIMIT {limit}
+        ) AS batch
+        ORDER BY expires_at DESC, tiebreak DESC LIMIT 1"
+    );
+    let last_claim = fetch_text::<Postgres>(connection, &find_last).await?.concat();
+    let [last_expiry, last_tiebreak] = &last_claim[..] else { return Ok(0) };
+
     let delete = format!(
         "BEGIN ISOLATION LEVEL READ COMMITTED;
         DELETE FROM processed_messages
-        WHERE {is_in_batch} AND (key, consumer, sender) IN (
-            SELECT key, consumer, sender FROM processed_messages
-            WHERE {is_in_batch} ORDER BY expires_at LIMIT {NORMAL_BATCH}
-        );
+        WHERE {is_expired}
+            AND expires_at <= '{last_expiry}'
+            AND (expires_at < '{last_expiry}' OR {TIEBREAK} <= {last_tiebreak});
         COMMIT"
     );
     let deleted = connection.execute(AssertSqlSafe(delete)).await?.rows_affected();
-    cursor.advance(&last_expiry);
+    cursor.advance(last_expiry);
     Ok(deleted)
 }
 

@@ -46,12 +46,9 @@ pub(super) async fn decide_in_input_order<DB: Store>(
     if let [Claim { consecutive_from: None, .. }] = delivery.claims {
         if delivery.has_new_messages()
             && let Some(position) = delivery.position_row(0)
+            && !with_timeout(DB::advance_position(connection, position, lock_wait)).await?
         {
-            let advance = OnConflict::Advance { ties: position.ties, format_1_divisor: position.format_1_divisor };
-            let stored = with_timeout(DB::upsert_positions(connection, &[position], advance, lock_wait)).await?;
-            if stored.iter().all(|stored| stored.token != position.token) {
-                delivery.work.decisions[0] = Decision::Stale;
-            }
+            delivery.work.decisions[0] = Decision::Stale;
         }
         return Ok(());
     }

@@ -187,6 +187,14 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
         scope: Option<&Scope>,
     ) -> impl Reply<Option<String>>;
 
+    /// Writes a position if its entity is new, or if it [follows](NewPosition::follows) the stored one. Returns whether
+    /// it did.
+    fn advance_position(
+        connection: &mut Self::Connection,
+        position: NewPosition<'_>,
+        lock_wait: LockWait,
+    ) -> impl Reply<bool>;
+
     /// Inserts or locks positions in order, and returns the rows that [`OnConflict`] promises, in any order.
     fn upsert_positions(
         connection: &mut Self::Connection,

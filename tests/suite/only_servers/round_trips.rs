@@ -75,8 +75,8 @@ async fn each_kind_of_delivery_keeps_its_round_trips() {
 async fn limits(world: &World) -> [usize; 9] {
     if <Db as sqlx::Database>::NAME == "MySQL" {
         let is_mariadb = world.number("SELECT CAST(version() LIKE '%MariaDB%' AS SIGNED)").await == 1;
-        // MySQL has no RETURNING, so it reads a position back.
-        if is_mariadb { [5, 5, 5, 6, 6, 6, 6, 6, 7] } else { [5, 5, 5, 6, 7, 7, 6, 6, 8] }
+        // MySQL has no RETURNING, so it reads a batch's positions back.
+        if is_mariadb { [5, 5, 5, 6, 6, 6, 6, 6, 7] } else { [5, 5, 5, 6, 6, 6, 6, 6, 8] }
     } else {
         let is_citus = world.number("SELECT count(current_setting('citus.version', true))").await == 1;
         // Citus needs two more for each statement whose wait is limited.

@@ -175,6 +175,17 @@ impl Store for MySql {
         Ok(None)
     }
 
+    async fn advance_position(
+        connection: &mut MySqlConnection,
+        position: NewPosition<'_>,
+        lock_wait: LockWait,
+    ) -> sqlx::Result<bool> {
+        let rows = fetch_bounded(connection, &sql::advance_position(position, lock_wait.server), lock_wait).await?;
+        // A missing row must not pass for a stale message.
+        let token: i64 = rows.first().ok_or(sqlx::Error::RowNotFound)?.try_get("token")?;
+        Ok(token == position.token)
+    }
+
     async fn upsert_positions(
         connection: &mut MySqlConnection,
         positions: &[NewPosition<'_>],
@@ -192,10 +203,6 @@ impl Store for MySql {
             }
             connection.fetch_all(AssertSqlSafe(sql::fetch_latest_positions(positions))).await?
         };
-        // A missing row must not pass for a stale message.
-        if rows.len() < positions.len() {
-            return Err(sqlx::Error::RowNotFound);
-        }
         rows.iter().map(|row| FromRow::from_row(row).map(StoredPosition::new)).collect()
     }
 

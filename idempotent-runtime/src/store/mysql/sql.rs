@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::lock_wait::{RESTORE_SESSION, limit_session};
 use crate::key::to_hex;
 use crate::options::Isolation;
-use crate::store::interface::BeginOptions;
+use crate::store::interface::{BeginOptions, Server};
 use crate::store::purge::PurgeCursor;
 use crate::store::rows::{NewClaim, NewPosition, PrimaryKey, Table};
 use crate::store::token::FORMAT_1_TOKEN;
@@ -126,33 +126,38 @@ pub(super) fn delete(Table { name, name_column }: Table, keys: &[PrimaryKey<'_>]
     format!("{DELETE} {name} FROM {name} FORCE INDEX (PRIMARY) WHERE (consumer, sender, `{name_column}`) IN ({keys})")
 }
 
+/// Writes a position if it follows the stored one, and selects the token that the row then has.
+pub(super) fn advance_position(position: NewPosition<'_>, server: Server) -> String {
+    let NewPosition { primary_key, number, token, ties, format_1_divisor } = position;
+    // The server parses this for every delivery, so it leaves out a division by one.
+    let last = match format_1_divisor {
+        1 => "number",
+        _ => &format!("IF(token = {FORMAT_1_TOKEN}, number DIV {format_1_divisor}, number)"),
+    };
+    let follows = format!("{last} {} {number}", precedes(ties));
+    // Assignments run from left to right by default, and the last one then sees the new token.
+    let upsert = format!(
+        "INSERT {} ON DUPLICATE KEY UPDATE
+            updated_at = IF({follows}, UTC_TIMESTAMP(6), updated_at),
+            token = IF({follows}, {token}, token),
+            number = IF(token = {token} OR {follows}, {number}, number)",
+        into_positions(&[position])
+    );
+    match server {
+        Server::MariaDb => format!("{upsert} RETURNING token"),
+        _ => format!(
+            "{upsert}; SELECT token FROM processed_messages_positions WHERE (consumer, sender, entity) = ({}) FOR UPDATE",
+            key_literals(primary_key)
+        ),
+    }
+}
+
 pub(super) fn upsert_positions(positions: &[NewPosition<'_>], on_conflict: OnConflict) -> String {
-    let rows = row_list(positions, |sql, NewPosition { primary_key, number, token, .. }| {
-        write!(sql, "{}, {number}, {token}, UTC_TIMESTAMP(6)", key_literals(*primary_key))
-    });
     let assignments = match on_conflict {
         OnConflict::Keep => "number = number",
-        OnConflict::Advance { ties, format_1_divisor } => {
-            // The server parses this for every delivery, so it leaves out a division by one.
-            let last = match format_1_divisor {
-                1 => "number",
-                _ => &format!("IF(token = {FORMAT_1_TOKEN}, number DIV {format_1_divisor}, number)"),
-            };
-            let follows = format!("{last} {} VALUES(number)", precedes(ties));
-            // Assignments run from left to right by default, and the later ones then see the new token.
-            let advances = format!("token = VALUES(token) OR {follows}");
-            &format!(
-                "token = IF({follows}, VALUES(token), token),
-                updated_at = IF({advances}, VALUES(updated_at), updated_at),
-                number = IF({advances}, VALUES(number), number)"
-            )
-        }
         OnConflict::Overwrite => "number = VALUES(number), token = VALUES(token), updated_at = VALUES(updated_at)",
     };
-    format!(
-        "INSERT INTO processed_messages_positions (consumer, sender, entity, number, token, updated_at) VALUES {rows}
-        ON DUPLICATE KEY UPDATE {assignments}"
-    )
+    format!("INSERT {} ON DUPLICATE KEY UPDATE {assignments}", into_positions(positions))
 }
 
 pub(super) fn fetch_latest_positions(positions: &[NewPosition<'_>]) -> String {
@@ -176,6 +181,14 @@ fn into_claims(claims: &[NewClaim<'_>]) -> impl Display {
             None => "UTC_TIMESTAMP(6)",
         };
         write!(sql, "{key}, UTC_TIMESTAMP(6), {start} + INTERVAL {retention} MICROSECOND, {token}, {fingerprint}")
+    });
+    fmt::from_fn(move |sql| write!(sql, "INTO {TABLE} VALUES {rows}"))
+}
+
+fn into_positions(positions: &[NewPosition<'_>]) -> impl Display {
+    const TABLE: &str = "processed_messages_positions (consumer, sender, entity, number, token, updated_at)";
+    let rows = row_list(positions, |sql, NewPosition { primary_key, number, token, .. }| {
+        write!(sql, "{}, {number}, {token}, UTC_TIMESTAMP(6)", key_literals(*primary_key))
     });
     fmt::from_fn(move |sql| write!(sql, "INTO {TABLE} VALUES {rows}"))
 }

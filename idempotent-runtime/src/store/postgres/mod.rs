@@ -24,7 +24,7 @@ use super::interface::{BeginOptions, Condition, Inserted, LockWait, Owner, Savep
 use super::purge::PurgeCursor;
 use super::request::{RawValue, execute, execute_checked, fetch_last_value, raw_values};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
-use super::upsert::OnConflict;
+use super::upsert::{OnConflict, advance_clause};
 
 const DECLARE_SENTINEL: &str = "DECLARE idempotent_claim NO SCROLL CURSOR FOR SELECT 'idempotent_claim'";
 
@@ -142,13 +142,23 @@ impl Store for Postgres {
         values::stage(connection, values, scope).await.map(Some)
     }
 
+    async fn advance_position(
+        connection: &mut PgConnection,
+        position: NewPosition<'_>,
+        lock_wait: LockWait,
+    ) -> sqlx::Result<bool> {
+        let query = bounded_query(AssertSqlSafe(sql::upsert_positions(&advance_clause(position))), lock_wait);
+        let written = fetch_bounded(connection, bind_positions(query, &[position]), lock_wait).await?;
+        Ok(!written.is_empty())
+    }
+
     async fn upsert_positions(
         connection: &mut PgConnection,
         positions: &[NewPosition<'_>],
         on_conflict: OnConflict,
         lock_wait: LockWait,
     ) -> sqlx::Result<Vec<StoredPosition>> {
-        let query = bounded_query(AssertSqlSafe(sql::upsert_positions(on_conflict)), lock_wait);
+        let query = bounded_query(AssertSqlSafe(sql::upsert_positions(&on_conflict.clause())), lock_wait);
         let rows = fetch_bounded(connection, bind_positions(query, positions), lock_wait).await?;
         rows.iter().map(|row| FromRow::from_row(row).map(StoredPosition::new)).collect()
     }

@@ -8,7 +8,6 @@
 //! 3. `set_config` restores the previous value, so that the limit does not apply to the handler.
 
 use crate::store::rows::Table;
-use crate::store::upsert::OnConflict;
 
 /// Inserts the only claim of a delivery, and waits at most `$1` for it. `greatest` ignores a NULL `occurred_at`.
 ///
@@ -62,12 +61,12 @@ pub(super) fn delete(Table { name, name_column }: Table) -> String {
 }
 
 /// The three steps are in a condition that is always true, and that PostgreSQL evaluates once, before it reads any row.
-pub(super) fn upsert_positions(on_conflict: OnConflict) -> String {
+pub(super) fn upsert_positions(on_conflict: &str) -> String {
     format!(
         "WITH written AS (
             INSERT INTO processed_messages_positions AS last (consumer, sender, entity, number, token)
             SELECT unnest($2), unnest($3), unnest($4), unnest($5), unnest($6)
-            {}
+            {on_conflict}
             RETURNING consumer, sender, entity, number, token
         )
         SELECT * FROM written
@@ -78,7 +77,6 @@ pub(super) fn upsert_positions(on_conflict: OnConflict) -> String {
                 set_config('lock_timeout', previous, true)
             )
             FROM current_setting('lock_timeout') AS previous
-        ) IS NOT NULL",
-        on_conflict.clause()
+        ) IS NOT NULL"
     )
 }

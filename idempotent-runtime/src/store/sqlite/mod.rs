@@ -20,7 +20,7 @@ use super::interface::{BeginOptions, Condition, Inserted, LockWait, Owner, Savep
 use super::purge::PurgeCursor;
 use super::request::{RawValue, raw_values};
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
-use super::upsert::OnConflict;
+use super::upsert::{OnConflict, advance_clause};
 
 impl Store for Sqlite {
     const COMMIT: &str = "RELEASE idempotent_claim; COMMIT; SELECT 'idempotent_claim'";
@@ -146,6 +146,15 @@ impl Store for Sqlite {
         Ok(None)
     }
 
+    async fn advance_position(
+        connection: &mut SqliteConnection,
+        position: NewPosition<'_>,
+        _lock_wait: LockWait,
+    ) -> sqlx::Result<bool> {
+        let written = sql::upsert_positions(&[position], &advance_clause(position)).fetch_all(connection).await?;
+        Ok(!written.is_empty())
+    }
+
     async fn upsert_positions(
         connection: &mut SqliteConnection,
         positions: &[NewPosition<'_>],
@@ -154,7 +163,7 @@ impl Store for Sqlite {
     ) -> sqlx::Result<Vec<StoredPosition>> {
         let mut stored = Vec::new();
         for chunk in cacheable_chunks(positions) {
-            for row in sql::upsert_positions(chunk, on_conflict).fetch_all(&mut *connection).await? {
+            for row in sql::upsert_positions(chunk, &on_conflict.clause()).fetch_all(&mut *connection).await? {
                 stored.push(StoredPosition::new(FromRow::from_row(&row)?));
             }
         }

@@ -5,7 +5,6 @@ use sqlx::sqlite::SqliteArguments;
 use sqlx::{AssertSqlSafe, Sqlite};
 
 use crate::store::rows::{NewClaim, NewPosition, PrimaryKey, Table};
-use crate::store::upsert::OnConflict;
 
 type SqliteQuery = Query<'static, Sqlite, SqliteArguments>;
 
@@ -67,13 +66,12 @@ pub(super) fn delete(Table { name, name_column }: Table, keys: &[PrimaryKey<'_>]
     in_keys(&format!("DELETE FROM {name} WHERE (consumer, sender, {name_column})"), keys)
 }
 
-pub(super) fn upsert_positions(positions: &[NewPosition<'_>], on_conflict: OnConflict) -> SqliteQuery {
+pub(super) fn upsert_positions(positions: &[NewPosition<'_>], on_conflict: &str) -> SqliteQuery {
     let sql = format!(
         "INSERT INTO processed_messages_positions AS last (consumer, sender, entity, number, token) VALUES {}
-        {}
+        {on_conflict}
         RETURNING consumer, sender, entity, number, token",
-        repeat("(?, ?, ?, ?, ?)", positions.len()),
-        on_conflict.clause()
+        repeat("(?, ?, ?, ?, ?)", positions.len())
     );
     positions.iter().fold(sqlx::query(AssertSqlSafe(sql)), |query, position| {
         bind_key(query, position.primary_key).bind(position.number).bind(position.token)

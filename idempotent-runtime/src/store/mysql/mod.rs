@@ -123,8 +123,8 @@ impl Store for MySql {
         lock_wait: LockWait,
     ) -> sqlx::Result<Inserted> {
         let rows = fetch_bounded(connection, &sql::insert_claims(claims), lock_wait).await?;
-        let (count, now) = <(i64, i64)>::from_row(rows.first().ok_or(sqlx::Error::RowNotFound)?)?;
-        let mut inserted = Inserted { now: Some(now), ..Inserted::default() };
+        let (count, now) = <(i64, Option<i64>)>::from_row(rows.first().ok_or(sqlx::Error::RowNotFound)?)?;
+        let mut inserted = Inserted { now, ..Inserted::default() };
         if usize::try_from(count) == Ok(claims.len()) {
             inserted.tokens.extend(claims.iter().map(|claim| claim.token));
             return Ok(inserted);

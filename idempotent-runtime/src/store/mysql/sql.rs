@@ -101,10 +101,12 @@ fn start_transaction(isolation: Option<Isolation>) -> String {
     }
 }
 
-/// Inserts the claims that do not exist, and selects their number and the time. Unlike an upsert, `IGNORE` takes no
-/// exclusive lock on the existing ones.
+/// Inserts the claims that do not exist. Unlike an upsert, `IGNORE` takes no exclusive lock on the existing ones.
+///
+/// It then selects their number, and the time if one of them has an `occurred_at` to check.
 pub(super) fn insert_claims(claims: &[NewClaim<'_>]) -> String {
-    format!("INSERT IGNORE {}; SELECT ROW_COUNT(), {NOW}", into_claims(claims))
+    let now = if claims.iter().any(|claim| claim.occurred_at.is_some()) { NOW } else { "NULL" };
+    format!("INSERT IGNORE {}; SELECT ROW_COUNT(), {now}", into_claims(claims))
 }
 
 pub(super) fn insert_claim(claim: NewClaim<'_>) -> String {

@@ -92,11 +92,12 @@ async fn isolation_and_wait_add_none() {
 }
 
 #[tokio::test]
-async fn occurred_at_adds_none_to_several_messages() {
+async fn occurred_at_adds_one_to_several_messages_only_on_mysql() {
     let world = World::new().await;
     let dated = |round, index| claim("dated").sender((round, index)).occurred_at(SystemTime::now());
     let plain = |round, index| claim("plain").sender((round, index));
-    assert_eq!(count_each(&world, 10, dated).await, count_each(&world, 10, plain).await);
+    let added = count_each(&world, 10, dated).await - count_each(&world, 10, plain).await;
+    assert_eq!(added, usize::from(<Db as sqlx::Database>::NAME == "MySQL"));
 }
 
 #[tokio::test]

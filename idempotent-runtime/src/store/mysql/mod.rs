@@ -123,17 +123,16 @@ impl Store for MySql {
         lock_wait: LockWait,
     ) -> sqlx::Result<Inserted> {
         let rows = fetch_bounded(connection, &sql::insert_claims(claims), lock_wait).await?;
-        let (count, now) = <(i64, Option<i64>)>::from_row(rows.first().ok_or(sqlx::Error::RowNotFound)?)?;
-        let mut inserted = Inserted { now, ..Inserted::default() };
+        let count: i64 = rows.first().ok_or(sqlx::Error::RowNotFound)?.try_get(0)?;
         if usize::try_from(count) == Ok(claims.len()) {
-            inserted.tokens.extend(claims.iter().map(|claim| claim.token));
-            return Ok(inserted);
+            return Ok(Inserted { tokens: claims.iter().map(|claim| claim.token).collect(), ..Inserted::default() });
         }
 
         // IGNORE also hides other errors, so a skipped row counts as a duplicate only if it exists.
         let keys: Vec<_> = claims.iter().map(|claim| claim.primary_key).collect();
         let stored = fetch_claims(connection, sql::fetch_latest_claims(&keys, "NULL")).await?;
         let stored_tokens: HashMap<_, _> = stored.iter().map(|claim| (claim.primary_key(), claim.token)).collect();
+        let mut inserted = Inserted::default();
         for claim in claims {
             let Some(token) = stored_tokens.get(&claim.primary_key) else {
                 // Without IGNORE, the server reports why it rejected the row.
@@ -220,7 +219,9 @@ impl Store for MySql {
     }
 
     async fn now(connection: &mut MySqlConnection) -> sqlx::Result<i64> {
-        sqlx::query_scalar(AssertSqlSafe(format!("SELECT {}", sql::NOW))).fetch_one(connection).await
+        sqlx::query_scalar("SELECT TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))")
+            .fetch_one(connection)
+            .await
     }
 
     async fn fetch_raw(connection: &mut MySqlConnection, sql: &str) -> sqlx::Result<Vec<Vec<RawValue>>> {

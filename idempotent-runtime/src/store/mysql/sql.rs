@@ -19,9 +19,6 @@ const DISABLE_AUTOCOMMIT: &str = "SET @idempotent_autocommit = @@autocommit, aut
 
 pub(super) const RESTORE_AUTOCOMMIT: &str = "SET autocommit = coalesce(@idempotent_autocommit, 1)";
 
-/// The time at which the statement began, in microseconds since 1970.
-pub(super) const NOW: &str = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
-
 pub(super) const FETCH_CLAIM: &str = "
     SELECT consumer, sender, `key`, token, fingerprint, value FROM processed_messages FORCE INDEX (PRIMARY)
     WHERE consumer = CONVERT(? USING ascii) AND sender = CONVERT(? USING ascii) AND `key` = CONVERT(? USING ascii)";
@@ -101,12 +98,12 @@ fn start_transaction(isolation: Option<Isolation>) -> String {
     }
 }
 
-/// Inserts the claims that do not exist. Unlike an upsert, `IGNORE` takes no exclusive lock on the existing ones.
+/// Inserts the claims that do not exist, and selects their number. Unlike an upsert, `IGNORE` takes no exclusive lock on
+/// the existing ones.
 ///
-/// It then selects their number, and the time if one of them has an `occurred_at` to check.
+/// It cannot select the time after the insert too. On Galera, all statements of a request get the time at which it began.
 pub(super) fn insert_claims(claims: &[NewClaim<'_>]) -> String {
-    let now = if claims.iter().any(|claim| claim.occurred_at.is_some()) { NOW } else { "NULL" };
-    format!("INSERT IGNORE {}; SELECT ROW_COUNT(), {now}", into_claims(claims))
+    format!("INSERT IGNORE {}; SELECT ROW_COUNT()", into_claims(claims))
 }
 
 pub(super) fn insert_claim(claim: NewClaim<'_>) -> String {

@@ -10,6 +10,8 @@ use crate::suite::harness::{claim, deliver_to};
 #[derive(Clone, Copy, Debug)]
 enum Mode {
     Single,
+    /// Reads the stored claim, as `replay` does.
+    Fingerprinted,
     Each,
     Batch,
     /// A batch whose only new message fails, so that it has nothing to commit.
@@ -21,6 +23,10 @@ async fn deliver(pool: &MySqlPool, mode: Mode, key: &str) -> Outcome<()> {
     let succeed = || sqlx::Result::<()>::Ok(());
     match mode {
         Mode::Single => deliver_to(pool, key, async |_| succeed()).await.unwrap(),
+        Mode::Fingerprinted => {
+            let claim = claim(key).fingerprint(1);
+            idempotent_runtime::deliver(pool, &claim, async |_| succeed()).await.unwrap()
+        }
         Mode::Each => {
             let messages = vec![(claim(key), ()), (claim(key), ())];
             deliver_each(pool, messages, async |_, _| succeed()).await.unwrap().outcomes[0]
@@ -57,7 +63,7 @@ async fn claim_seen_by_a_duplicate_survives_a_crash() {
     };
 
     let mut lost_claims = 0;
-    for mode in [Mode::Single, Mode::Each, Mode::Batch, Mode::FailingBatch, Mode::Join] {
+    for mode in [Mode::Single, Mode::Fingerprinted, Mode::Each, Mode::Batch, Mode::FailingBatch, Mode::Join] {
         let [seen, unseen] = ["seen", "unseen"].map(|key| format!("{key}-{mode:?}"));
         process_without_flush(&seen).await;
         assert!(deliver(&pool, mode, &seen).await.is_duplicate());
@@ -86,6 +92,23 @@ async fn duplicates_write_unless_the_binary_log_is_synced() {
         assert_eq!(writes_by_duplicates(&logged).await, [1; 4], "{setting}");
         logged.execute(AssertSqlSafe(format!("SET {setting} = 1"))).await.unwrap();
         assert_eq!(writes_by_duplicates(&logged).await, [0; 4], "{setting}");
+    }
+}
+
+/// A statement that changes no row can still be logged, and the commit then syncs the log.
+#[tokio::test]
+async fn duplicates_add_nothing_to_a_synced_binary_log() {
+    let server = Server::own_mariadb_with("--log-bin=binlog --sync-binlog=1").await;
+    let pool = connect_to_new_database(&server, "logged").await;
+    let log_size =
+        async || pool.fetch_all("SHOW BINARY LOGS").await.unwrap().last().unwrap().get_unchecked::<String, _>(1);
+    for format in ["MIXED", "ROW"] {
+        pool.execute(AssertSqlSafe(format!("SET binlog_format = {format}"))).await.unwrap();
+        for mode in [Mode::Single, Mode::Fingerprinted, Mode::Each, Mode::Batch, Mode::Join] {
+            let before = log_size().await;
+            assert!(deliver(&pool, mode, "m").await.is_duplicate());
+            assert_eq!(log_size().await, before, "{format}, {mode:?}");
+        }
     }
 }
 

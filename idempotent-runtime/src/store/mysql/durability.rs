@@ -13,14 +13,18 @@ use crate::store::rows::NewClaim;
 
 /// Inserts and deletes a row if `@idempotent_sync` is set. The row expires last, beyond the gaps that deleting old
 /// claims locks.
+///
+/// With `binlog_format = MIXED`, a `LIMIT` makes the server log the changed rows. It would otherwise log the statement
+/// even if that inserts nothing, and the commit would sync the binary log.
 fn write_sync_row(server: Server) -> String {
     let limit_wait = if server == Server::MariaDb { "SET STATEMENT innodb_lock_wait_timeout = 5 FOR" } else { "" };
     format!(
         "{limit_wait} INSERT INTO processed_messages (consumer, sender, `key`, processed_at, expires_at, token)
-        SELECT 'idempotent', 'sync', connection_id(), UTC_TIMESTAMP(6), '9999-12-31', 0 FROM DUAL WHERE @idempotent_sync;
+        SELECT 'idempotent', 'sync', connection_id(), UTC_TIMESTAMP(6), '9999-12-31', 0 FROM DUAL
+        WHERE @idempotent_sync LIMIT 1;
         DELETE FROM processed_messages
         WHERE consumer = 'idempotent' AND sender = 'sync' AND `key` = CONVERT(connection_id() USING ascii)
-            AND @idempotent_sync"
+            AND @idempotent_sync LIMIT 1"
     )
 }
 

@@ -77,6 +77,7 @@ fn bind_message(handler: &Handler, batch: &Batch) -> TokenStream {
     if borrowed_element(ty, &handler.function.signature.generics).is_none() {
         message = quote_spanned!(span=> ::core::clone::Clone::clone(#message));
     }
+    // The message may be used only by a template.
     quote_spanned!(span=> #[allow(unused_variables)] let #pat = #message;)
 }
 

@@ -48,6 +48,7 @@ pub(crate) fn fallback(handler: &Handler, options: &Options) -> TokenStream {
     let batch_function = options.batch.as_ref().map(|batch| {
         let visibility = &function.visibility;
         let signature = batch::signature(handler, options, batch);
+        // It uses no parameter, and the program may call only the handler.
         quote_spanned!(span=> #[allow(unused)] #visibility #signature { ::core::unreachable!() })
     });
     quote_spanned!(span=> #function #batch_function)

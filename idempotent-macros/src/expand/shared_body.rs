@@ -29,6 +29,7 @@ pub(super) fn extract(function: &mut Function, handler: &Handler) -> Function {
     }
     signature::remove_unused_lifetimes(&mut shared.signature, handler);
 
+    // The handler now only passes its parameters on, including those that are `mut` or named like `_tx`.
     function.attributes.push(parse_quote_spanned!(span=> #[allow(unused_mut, clippy::used_underscore_binding)]));
     function.body = block(call(&shared), function.body.span());
     shared

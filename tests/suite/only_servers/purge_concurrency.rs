@@ -95,7 +95,7 @@ async fn purge_skips_locked_claims_that_fill_several_batches() {
     }
 }
 
-/// Every batch steps over the deleted claims that share its expiry, so their number must not grow with the claims.
+/// Every batch reads the claims that share its expiry again, so four times the claims must not take twice the batches.
 #[tokio::test]
 async fn purge_takes_few_batches_for_claims_with_one_expiry() {
     let mut round_trips = Vec::new();

@@ -42,8 +42,9 @@
 
 /// Declares a module for each Markdown page.
 ///
-/// A page links to another with a definition such as `[keys]: keys.md`. The first definition of a label wins, so
-/// `links.txt` redirects these links to modules in rustdoc.
+/// A page links to another with a definition such as `[keys]: keys.md`, and to a section with one such as
+/// `[operating#runbook]: operating.md#runbook`. The first definition of a label wins, so `links.txt` redirects these
+/// links to modules in rustdoc.
 ///
 /// A page links to an API item by its path from the crate's root, without a definition. `links.txt` defines the names
 /// that are ambiguous there.

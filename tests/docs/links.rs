@@ -81,6 +81,24 @@ fn broken_links(file: &Path) -> Vec<String> {
         .collect()
 }
 
+/// Returns the links to other guide pages that `definitions`, the text of `links.txt`, does not send to the same page
+/// and section in rustdoc.
+fn links_that_differ_in_rustdoc(page: &str, definitions: &str) -> Vec<String> {
+    let rustdoc = Parser::new(definitions);
+    let mut differing = Vec::new();
+    for event in Parser::new_ext(page, Options::ENABLE_TABLES) {
+        let Event::Start(Tag::Link { dest_url, id, .. }) = event else { continue };
+        if dest_url.starts_with('#') || dest_url.contains("://") {
+            continue;
+        }
+        let expected = format!("crate::guide::{}", dest_url.replacen(".md", "", 1));
+        if rustdoc.reference_definitions().get(&id).is_none_or(|definition| *definition.dest != expected) {
+            differing.push(dest_url.to_string());
+        }
+    }
+    differing
+}
+
 #[test]
 fn every_relative_link_resolves() {
     let files = markdown_files(repository());
@@ -99,4 +117,23 @@ fn missing_files_anchors_and_labels_are_found() {
     let page = "# A `b`, c\n[ok](page.md#a-b-c) [x](gone.md) [x](#gone) [x][gone] `docs/gone.md` [`Outcome`]";
     fs::write(&file, page).unwrap();
     assert_eq!(broken_links(&file), ["gone.md", "#gone", "[gone]", "docs/gone.md", "[`Outcome`]"]);
+}
+
+#[test]
+fn links_between_guide_pages_lead_to_the_same_section_in_rustdoc() {
+    let guide = repository().join("idempotent-runtime/src/guide");
+    let definitions = fs::read_to_string(guide.join("links.txt")).unwrap();
+    let mut differing = Vec::new();
+    for file in markdown_files(&guide) {
+        let links = links_that_differ_in_rustdoc(&fs::read_to_string(&file).unwrap(), &definitions);
+        differing.extend(links.iter().map(|link| format!("{}: {link}", file.display())));
+    }
+    assert!(differing.is_empty(), "guide/links.txt has no matching definition for {differing:#?}");
+}
+
+#[test]
+fn links_that_rustdoc_would_send_elsewhere_are_found() {
+    let page = "[ok][a#b] [ok](#here) [x][a#c] [x][a#d] [x](a.md)\n\n[a#b]: a.md#b\n[a#c]: a.md#c\n[a#d]: a.md#d";
+    let definitions = "[a#b]: crate::guide::a#b\n[a#c]: crate::guide::a";
+    assert_eq!(links_that_differ_in_rustdoc(page, definitions), ["a.md#c", "a.md#d", "a.md"]);
 }

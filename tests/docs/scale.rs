@@ -1,10 +1,12 @@
-//! The partition recipe.
+//! The partition script, which the scaling page describes.
 
 use idempotent_runtime::{Claim, Outcome, migrate, purge, replay};
 use servers::{Server, Subscription};
 use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 
-use crate::fixture::{Fixture, recipes};
+use crate::fixture::Fixture;
+
+const PARTITION: &str = include_str!("../../docs/partition.sql");
 
 async fn deliver(pool: &PgPool, id: i64) -> Outcome<i64> {
     let claim = Claim::new("partitions", id).unwrap();
@@ -23,13 +25,12 @@ async fn texts(pool: &PgPool, sql: &'static str) -> Vec<String> {
 
 #[tokio::test]
 async fn partitioning_keeps_claims_and_grants() {
-    let [partition] = recipes("scale");
     let db = Fixture::new().await;
     for id in 0..50 {
         deliver(&db.app, id).await;
     }
 
-    db.execute(&partition).await;
+    db.execute(PARTITION).await;
 
     assert_eq!(db.count("pg_partition_tree('processed_messages') WHERE isleaf").await, 16);
     assert_eq!(db.count("pg_class WHERE relpersistence = 'u'").await, 0);
@@ -46,7 +47,6 @@ async fn partitioning_keeps_claims_and_grants() {
 #[tokio::test]
 async fn subscribers_keep_receiving_claims() {
     const CLAIMS: &str = "SELECT claim::text FROM processed_messages AS claim ORDER BY key";
-    let [partition] = recipes("scale");
     let server = Server::own_postgres_with(Subscription::SERVER_OPTIONS).await;
     for tables in [
         "TABLE processed_messages, processed_messages_positions",
@@ -61,7 +61,7 @@ async fn subscribers_keep_receiving_claims() {
 
         for id in 0..40 {
             if id == 20 {
-                primary.execute(AssertSqlSafe(&*partition)).await.unwrap();
+                primary.execute(PARTITION).await.unwrap();
             }
             deliver(&primary, id).await;
         }
@@ -72,7 +72,7 @@ async fn subscribers_keep_receiving_claims() {
         assert_eq!(texts(&copy, CLAIMS).await, texts(&primary, CLAIMS).await, "{tables}");
         assert_eq!(deliver(&copy, 39).await, Outcome::Replayed(39));
 
-        let error = copy.execute(AssertSqlSafe(&*partition)).await.unwrap_err();
+        let error = copy.execute(PARTITION).await.unwrap_err();
         assert!(error.to_string().contains("before subscribing"), "{error}");
     }
 }
@@ -80,7 +80,6 @@ async fn subscribers_keep_receiving_claims() {
 #[tokio::test]
 async fn publications_stay_the_same_or_the_recipe_stops() {
     const PUBLISHED: &str = "SELECT published::text FROM pg_publication_tables AS published ORDER BY 1";
-    let [partition] = recipes("scale");
     let db = Fixture::new().await;
     let publish = r#"
         CREATE PUBLICATION "one tenant's" FOR TABLE processed_messages (consumer, sender, key) WHERE (sender = 'a%');
@@ -96,11 +95,11 @@ async fn publications_stay_the_same_or_the_recipe_stops() {
     ] {
         let mut tx = db.owner.begin().await.unwrap();
         tx.execute(obstacle).await.unwrap();
-        let error = tx.execute(AssertSqlSafe(&*partition)).await.unwrap_err();
+        let error = tx.execute(PARTITION).await.unwrap_err();
         assert!(error.to_string().contains(advice), "{error}");
         tx.rollback().await.unwrap();
     }
 
-    db.execute(&partition).await;
+    db.execute(PARTITION).await;
     assert_eq!(texts(&db.owner, PUBLISHED).await, before);
 }

@@ -1,4 +1,4 @@
-//! What the transactions page says about a cancelled nested `begin()` or `commit()`.
+//! What the transactions page and `docs/architecture.md` say about a cancelled nested `begin()` or `commit()`.
 
 use futures_util::FutureExt as _;
 use idempotent_runtime::{Claim, Error, Outcome, deliver, join, migrate};

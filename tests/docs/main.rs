@@ -21,6 +21,7 @@ mod links;
 mod markdown;
 mod moving;
 mod nested;
+mod observability;
 mod pgbouncer;
 mod readme;
 mod runbook;

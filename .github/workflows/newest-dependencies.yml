@@ -1,0 +1,34 @@
+# The runtime uses sqlx-core, which is exempt from semver, so any release of sqlx can break it. Cargo.lock hides that from the
+# other jobs, but not from users.
+name: Newest dependencies
+
+on:
+  schedule:
+    - cron: "17 4 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+env:
+  CARGO_INCREMENTAL: 0
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    env:
+      # The snapshots of compiler errors and of the public API depend on the Rust version.
+      RUSTUP_TOOLCHAIN: 1.95.0
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      - name: Remove the runner's MySQL, which conflicts with MariaDB's packages
+        run: |
+          sudo DEBIAN_FRONTEND=noninteractive apt-get purge -y 'mysql-server*' 'mysql-client*'
+          sudo rm -rf /var/lib/mysql
+      - run: cargo update
+        env:
+          # Otherwise cargo would pass over releases that need a newer Rust than the library's minimum.
+          CARGO_RESOLVER_INCOMPATIBLE_RUST_VERSIONS: allow
+      - run: ./tests/run

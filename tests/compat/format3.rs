@@ -5,11 +5,12 @@ use serde_json::json;
 
 use crate::frozen3::messages::{MESSAGES, RECORDS, deliver_all, events, project, receive, refund_all, store_record};
 use crate::harness::{Engine, TestDb};
-use crate::{frozen_0_1_1, frozen3};
+use crate::{frozen_0_1_1, frozen_d256b76, frozen3};
 
 test_on_all_databases!(
     released_functions_work,
     the_additions_of_0_1_1_work,
+    the_snapshot_of_d256b76_matches,
     stored_rows_stay_effective,
     stored_fingerprints_reject_other_content,
     new_tables_and_rows_equal_the_released_ones,
@@ -23,6 +24,11 @@ async fn released_functions_work<DB: Engine>() {
 async fn the_additions_of_0_1_1_work<DB: Engine>() {
     let db = TestDb::<DB>::empty().await;
     frozen_0_1_1::ledger::run(&db.pool).await.unwrap();
+}
+
+async fn the_snapshot_of_d256b76_matches<DB: Engine>() {
+    let db = TestDb::<DB>::empty().await;
+    frozen_d256b76::snapshot::run(&db.pool).await.unwrap();
 }
 
 async fn stored_rows_stay_effective<DB: Engine>() {

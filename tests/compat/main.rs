@@ -28,6 +28,8 @@ mod frozen;
 mod frozen3;
 #[rustfmt::skip]
 mod frozen_0_1_1;
+#[rustfmt::skip]
+mod frozen_d256b76;
 mod harness;
 mod interruptions;
 mod log;

@@ -8,7 +8,8 @@
 //! ```
 //!
 //! The header and its error statuses follow the [IETF draft]. Keys may be quoted, as in the draft, or bare, as with
-//! Stripe. As with Stripe, a declined payment is stored and replayed like any other response.
+//! Stripe. As with Stripe, a declined payment is stored and replayed like any other response. A payment is finished even if its
+//! client disconnects.
 //!
 //! `LISTEN` sets the address, `127.0.0.1:3000` by default.
 //!
@@ -18,6 +19,7 @@ mod payments;
 mod problem;
 mod routes;
 mod stored_response;
+mod tasks;
 
 use std::env;
 use std::time::Duration;
@@ -26,6 +28,8 @@ use anyhow::Context as _;
 use consumer_support::{load_timeout, run_until_shutdown, with_database_timeout};
 use sqlx::postgres::PgPoolOptions;
 use tokio::net::TcpListener;
+
+use crate::tasks::Tasks;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
@@ -43,7 +47,11 @@ async fn main() -> anyhow::Result<()> {
     let listener = TcpListener::bind(&address).await.with_context(|| format!("cannot listen on {address}"))?;
     run_until_shutdown(async |shutdown| {
         println!("listening on {}", listener.local_addr()?);
-        axum::serve(listener, routes::router(pool)).with_graceful_shutdown(shutdown.cancelled_owned()).await?;
+        let tasks = Tasks::default();
+        let router = routes::router(pool, tasks.clone());
+        axum::serve(listener, router).with_graceful_shutdown(shutdown.cancelled_owned()).await?;
+        // axum waits only for the requests whose client is still connected.
+        tasks.wait().await;
         Ok(())
     })
     .await

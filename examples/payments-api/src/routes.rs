@@ -4,7 +4,7 @@ use axum::extract::rejection::JsonRejection;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
-use axum::{Json, Router, routing};
+use axum::{Extension, Json, Router, routing};
 use consumer_support::with_database_timeout;
 use idempotent_runtime::{Outcome, idempotent};
 use serde_json::value::RawValue;
@@ -14,13 +14,15 @@ use sqlx::{PgPool, PgTransaction};
 use crate::payments::{self, Payment};
 use crate::problem::Problem;
 use crate::stored_response::StoredResponse;
+use crate::tasks::Tasks;
 
 const REPLAYED_HEADER: [(&str, &str); 1] = [("idempotent-replayed", "true")];
 
-pub(crate) fn router(pool: PgPool) -> Router {
+pub(crate) fn router(pool: PgPool, tasks: Tasks) -> Router {
     Router::new()
         .route("/accounts/{account}/payments", routing::post(post_payment))
         .route("/accounts/{account}/payments/{id}", routing::get(get_payment))
+        .layer(Extension(tasks))
         .with_state(pool)
 }
 
@@ -38,10 +40,13 @@ struct Request {
     body: Value,
 }
 
-/// Handles a payment request. If the client disconnects before the commit, axum drops this future and the payment is
-/// rolled back.
+/// Handles a payment request.
+///
+/// axum drops this future if the client disconnects, so the payment runs in a task of its own. Otherwise it would roll
+/// back, and a client whose timeout is shorter than the payment would fail on every retry.
 async fn post_payment(
     State(pool): State<PgPool>,
+    Extension(tasks): Extension<Tasks>,
     Path(account): Path<String>,
     method: Method,
     uri: Uri,
@@ -53,7 +58,8 @@ async fn post_payment(
     let Json(body) = Json::from_bytes(json.get().as_bytes())?;
     let request = Request { account, key: idempotency_key(&headers)?, method, uri, body };
 
-    match with_database_timeout(respond(&pool, &request, &payment)).await? {
+    let delivery = async move { with_database_timeout(respond(&pool, &request, &payment)).await };
+    match tasks.run(delivery).await? {
         Outcome::Processed(response) => Ok(response.into_response()),
         Outcome::Replayed(response) => Ok((REPLAYED_HEADER, response).into_response()),
         Outcome::Duplicate | Outcome::Stale => Err(unreadable_response()),

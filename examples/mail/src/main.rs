@@ -1,17 +1,23 @@
 //! A webhook that records a payment and mails a receipt after the commit.
 //!
 //! Settings: `DATABASE_URL`, `LISTEN` (default `127.0.0.1:3000`) and `SMTP_PORT` of a local relay (default 25).
+//! Events that can never be processed go to the table `dead_letters`. Send this twice, and one mail goes out:
+//!
+//! ```sh
+//! curl localhost:3000/webhook --json '{"id": "evt_1", "email": "ada@example.com", "cents": 500}'
+//! ```
+//!
 //! It does not authenticate requests: verify your provider's signature before exposing it.
 
 use std::env;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use axum::{Json, Router, extract::State, http::StatusCode, routing::post};
+use axum::{Json, Router, body::Bytes, extract::State, http::StatusCode, routing::post};
 use graphile_worker::{
     IntoTaskHandlerResult, JobRecovery, JobRecoveryResult, LocalQueueConfig, TaskHandler, WorkerContext, WorkerOptions,
 };
-use idempotent_runtime::{Disposition, idempotent};
+use idempotent_runtime::{Disposition, dead_letter, idempotent, is_transient};
 use lettre::{Address, AsyncSmtpTransport, AsyncTransport as _, Message, Tokio1Executor};
 use serde::{Deserialize, Serialize};
 use sqlx::{PgPool, PgTransaction};
@@ -22,6 +28,10 @@ type Mailer = AsyncSmtpTransport<Tokio1Executor>;
 /// Limits each call to the relay or the database. lettre's own timeout covers only connecting.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const CONCURRENT_MAILS: usize = 8;
+
+const TABLES: &str = "
+    CREATE TABLE IF NOT EXISTS payments (cents bigint NOT NULL);
+    CREATE TABLE IF NOT EXISTS dead_letters (hash bytea PRIMARY KEY, body bytea NOT NULL, error text NOT NULL)";
 
 #[derive(Deserialize)]
 struct Paid {
@@ -63,15 +73,30 @@ impl TaskHandler for SendReceipt {
     }
 }
 
-async fn webhook(State(pool): State<PgPool>, Json(event): Json<Paid>) -> StatusCode {
-    let Ok(result) = timeout(TIMEOUT, record_payment(&pool, &event)).await else {
+/// Answers 200 once the event is processed or stored as a dead letter. The provider redelivers after any other status.
+async fn webhook(State(pool): State<PgPool>, body: Bytes) -> StatusCode {
+    let Ok(result) = timeout(TIMEOUT, process_or_dead_letter(&pool, &body)).await else {
         eprintln!("the database timed out");
         return StatusCode::SERVICE_UNAVAILABLE;
     };
+    match result.inspect_err(|error| eprintln!("the event failed: {error}")) {
+        Ok(()) => StatusCode::OK,
+        Err(error) if is_transient(&error) => StatusCode::SERVICE_UNAVAILABLE,
+        Err(_) => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+async fn process_or_dead_letter(pool: &PgPool, body: &[u8]) -> sqlx::Result<()> {
+    let result = match Json::from_bytes(body) {
+        Ok(Json(event)) => record_payment(pool, &event).await.map(drop),
+        Err(error) => Err(dead_letter(error)),
+    };
     match result {
-        Ok(_) => StatusCode::OK,
-        Err(error) if Disposition::of(&error) == Disposition::Retry => StatusCode::SERVICE_UNAVAILABLE,
-        Err(_) => StatusCode::BAD_REQUEST,
+        Err(error) if Disposition::of(&error) == Disposition::DeadLetter => {
+            let insert = "INSERT INTO dead_letters VALUES (sha256($1), $1, $2) ON CONFLICT DO NOTHING";
+            sqlx::query(insert).bind(body).bind(error.to_string()).execute(pool).await.map(drop)
+        }
+        result => result,
     }
 }
 
@@ -79,7 +104,7 @@ async fn webhook(State(pool): State<PgPool>, Json(event): Json<Paid>) -> StatusC
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt::init();
     let pool = PgPool::connect(&env::var("DATABASE_URL").context("set DATABASE_URL")?).await?;
-    sqlx::query("CREATE TABLE IF NOT EXISTS payments (cents bigint NOT NULL)").execute(&pool).await?;
+    sqlx::raw_sql(TABLES).execute(&pool).await?;
     idempotent_runtime::migrate(&pool).await?;
     tokio::spawn(idempotent_runtime::purge_every(pool.clone(), Duration::from_hours(1)));
 

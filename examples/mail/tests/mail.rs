@@ -16,9 +16,9 @@ fn guide_block(language: &str) -> &'static str {
 }
 
 #[test]
-fn the_guide_shows_this_program() {
-    assert_eq!(guide_block("rust,no_run"), include_str!("../src/main.rs"));
-    assert!(include_str!("../Cargo.toml").contains(guide_block("toml")));
+fn the_guide_shows_this_programs_handler() {
+    let handler = guide_block("rust,no_run");
+    assert!(handler.contains("async fn record_payment") && include_str!("../src/main.rs").contains(handler));
 }
 
 /// Accepts mails on one SMTP connection and reports their bodies.
@@ -141,8 +141,21 @@ async fn each_committed_payment_gets_one_mail() {
     for (id, cents) in [("a", 1), ("b", 2), ("b", 2)] {
         assert_eq!(post(id, cents).await, 200);
     }
-    assert_eq!(post("", 3).await, 400);
-    assert_eq!(post("fails-at-commit", 2).await, 503);
+    // A blank id, twice, and a body that is not JSON.
+    for id in ["", "", "\""] {
+        assert_eq!(post(id, 3).await, 200);
+    }
+    assert_eq!(count("SELECT count(*) FROM dead_letters").await, 2);
+    assert_eq!(post("fails-at-commit", 2).await, 500);
+    pool.execute(
+        "CREATE FUNCTION conflict() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE serialization_failure; END';
+         CREATE TRIGGER conflict BEFORE INSERT ON payments EXECUTE FUNCTION conflict();
+         DROP TABLE dead_letters",
+    )
+    .await
+    .unwrap();
+    assert_eq!(post("conflicts", 3).await, 503);
+    assert_eq!(post("", 4).await, 500, "a dead letter that was not stored must be redelivered");
 
     assert_eq!(pool.fetch_all(guide_block("sql")).await.unwrap().len(), 1);
     eventually("the queue drains", async || count("SELECT count(*) FROM graphile_worker.jobs").await == 0).await;

@@ -36,6 +36,28 @@ mod order {
     }
 
     #[tokio::test]
+    async fn each_kind_of_event_gets_the_outcome_of_its_own_handler() {
+        let db = Fixture::new().await;
+        let changed =
+            |version: i64| Event::OrderChanged(Order { id: "7".to_owned(), version, status: version.to_string() });
+        let paid = |id: &str| Event::Paid { id: id.to_owned(), cents: 500 };
+        db.execute("ALTER TABLE payments ADD CONSTRAINT refuse CHECK (false)").await;
+        on_event(&db.app, &paid("a")).await.unwrap_err();
+        db.execute("ALTER TABLE payments DROP CONSTRAINT refuse").await;
+
+        for (event, expected) in [
+            (changed(3), "processed"),
+            (paid("b"), "processed"),
+            (changed(2), "stale"),
+            (paid("a"), "processed"),
+            (paid("b"), "duplicate"),
+        ] {
+            assert_eq!(on_event(&db.app, &event).await.unwrap().as_str(), expected);
+        }
+        assert_eq!((db.count("orders WHERE status = '3'").await, db.count("payments").await), (1, 2));
+    }
+
+    #[tokio::test]
     async fn an_early_entry_runs_when_it_is_redelivered() {
         let db = Fixture::new().await;
         for (version, is_ok) in [(1, true), (3, false), (2, true), (3, true), (2, true)] {
@@ -59,6 +81,26 @@ mod order {
             }
             assert_eq!(db.count("payments").await, 2);
             db.execute("DELETE FROM processed_messages").await;
+        }
+    }
+
+    #[tokio::test]
+    async fn a_rerun_needs_the_runbooks_steps_for_the_joined_handler_too() {
+        let db = Fixture::new().await;
+        let [move_back, delete_claim] = crate::runbook::rerun::statements();
+        let for_handler = |sql: &str, name| sql.replace("billing.grant_credit", name).replace("stripe", "");
+        let record =
+            Record { topic: "t".to_owned(), partition: 0, offset: 5, event_id: "evt_123".to_owned(), cents: 5 };
+        on_record(&db.app, &record).await.unwrap();
+        db.execute("DELETE FROM payments").await;
+
+        for (inner_step, payments) in [(None, 0), (Some(for_handler(&delete_claim, "billing.payments")), 1)] {
+            db.execute(&for_handler(&move_back, "billing.offsets").replace("order-7", "t/0")).await;
+            if let Some(statement) = inner_step {
+                db.execute(&statement).await;
+            }
+            assert!(on_record(&db.app, &record).await.unwrap().is_processed());
+            assert_eq!(db.count("payments").await, payments);
         }
     }
 }

@@ -2,6 +2,9 @@
 
 use idempotent_runtime::{Claim, Error, deliver};
 use serde_json::Value;
+use servers::eventually;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::fixture::{Fixture, page};
 use crate::markdown::code_blocks;
@@ -13,13 +16,16 @@ struct User {
     account: i64,
 }
 
+fn router(pool: PgPool) -> axum::Router {
+    let app = axum::Router::new().route("/payments", axum::routing::post(post_payment));
+    app.layer(Extension(User { account: 1 })).with_state(pool)
+}
+
 /// Serves the page's endpoint, and returns a function that posts a key and a body to it.
 async fn serve(pool: PgPool) -> impl AsyncFn(Option<&str>, &str) -> (u16, String) {
-    let app = axum::Router::new().route("/payments", axum::routing::post(post_payment));
-    let app = app.layer(Extension(User { account: 1 })).with_state(pool);
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/payments", listener.local_addr().unwrap());
-    tokio::spawn(axum::serve(listener, app).into_future());
+    tokio::spawn(axum::serve(listener, router(pool)).into_future());
 
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
     async move |key, body| {
@@ -48,7 +54,10 @@ async fn the_endpoint_answers_as_the_table_says() {
     assert_eq!(post(Some("paid"), BODY).await, (201, "1".to_owned()));
     assert_eq!(post(Some("paid"), r#"{"cents": 900}"#).await.0, 422);
     assert_eq!(post(None, BODY).await.0, 400);
-    assert_eq!(post(Some(""), BODY).await.0, 400);
+    assert_eq!(post(Some(r#""paid""#), BODY).await, (201, "1".to_owned()));
+    for blank in ["", r#""""#, r#"" ""#] {
+        assert_eq!(post(Some(blank), BODY).await.0, 400, "{blank}");
+    }
     assert_eq!(post(Some("new"), "{").await.0, 400);
 
     let mut first = db.app.begin().await.unwrap();
@@ -56,12 +65,40 @@ async fn the_endpoint_answers_as_the_table_says() {
     assert_eq!(post(Some("running"), BODY).await.0, 409);
     first.rollback().await.unwrap();
 
-    db.execute("UPDATE processed_messages SET value = NULL").await;
+    db.execute(&crate::runbook::erase::statement().replace("Zo%C3%AB", "1")).await;
     assert_eq!(post(Some("paid"), BODY).await.0, 409);
+    assert_eq!(post(Some("paid"), r#"{"cents": 900}"#).await.0, 409);
 
     db.execute("ALTER TABLE payments ADD FOREIGN KEY (account) REFERENCES accounts NOT VALID").await;
     assert_eq!(post(Some("new"), BODY).await.0, 500);
     assert_eq!(db.count("payments").await, 1);
+}
+
+#[tokio::test]
+async fn a_payment_is_finished_without_its_client_even_during_a_shutdown() {
+    let db = Fixture::new().await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let lock = db.owner.begin_with("BEGIN; LOCK payments").await.unwrap();
+
+    let request =
+        "POST /payments HTTP/1.1\r\nHost: api\r\nIdempotency-Key: k\r\nContent-Length: 11\r\n\r\n{\"cents\":5}";
+    client.write_all(request.as_bytes()).await.unwrap();
+    let (stop, stopped) = tokio::sync::oneshot::channel();
+    let server = axum::serve(listener, router(db.app.clone())).with_graceful_shutdown(async { stopped.await.unwrap() });
+    let server = tokio::spawn(server.into_future());
+    eventually("the payment is blocked", async || db.count("pg_locks WHERE NOT granted").await == 1).await;
+    client.shutdown().await.unwrap();
+    assert_eq!(client.read(&mut [0]).await.unwrap(), 0, "the server answered");
+
+    // The server stops while the payment is still blocked.
+    stop.send(()).unwrap();
+    server.await.unwrap().unwrap();
+    let closed = db.app.close();
+    drop(lock);
+    closed.await;
+    assert_eq!(db.count("payments").await, 1);
+    assert_eq!(serve(db.owner.clone()).await(Some("k"), r#"{"cents":5}"#).await, (201, "1".to_owned()));
 }
 
 #[tokio::test]

@@ -9,6 +9,21 @@ use crate::fixture::{Fixture, page};
 
 include_page!("keys");
 
+#[idempotent(key = r#"{event["id"].to_string()}"#)]
+async fn keyed_by_json_text(_tx: &mut PgTransaction<'_>, event: &Value) -> sqlx::Result<()> {
+    Ok(())
+}
+
+#[tokio::test]
+async fn to_string_hides_a_missing_id_only_outside_the_template() {
+    let pool = sqlx::PgPool::connect_lazy(&format!("postgres://app@127.0.0.1:{}/app", servers::free_port())).unwrap();
+    for event in [json!({}), json!({ "id": null }), json!({ "id": "" })] {
+        let error = keyed_by_json_text(&pool, &event).await.unwrap_err();
+        assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+    }
+    Claim::new("converted", json!({})["id"].to_string()).expect("the text `null` is a valid key");
+}
+
 #[tokio::test]
 async fn two_stripe_events_for_one_session_have_one_effect() {
     let db = Fixture::new().await;
@@ -32,13 +47,18 @@ async fn two_stripe_events_for_one_session_have_one_effect() {
     assert_eq!(db.count("payments").await, 1);
 }
 
+#[idempotent(key = "{id}", sender = "{account}")]
+async fn payment_succeeded(tx: &mut PgTransaction<'_>, id: &str, account: &str) -> sqlx::Result<()> {
+    sqlx::query("INSERT INTO payments (cents) VALUES (500)").execute(&mut **tx).await.map(drop)
+}
+
 #[tokio::test]
 async fn events_with_and_without_an_account_each_have_one_effect() {
     let db = Fixture::new().await;
     for account in [None, Some("acct_1"), Some("acct_2")] {
-        let event = Event { id: "evt_1".to_owned(), account: account.map(str::to_owned), cents: 500 };
-        assert_eq!(payment_succeeded(&db.app, &event).await.unwrap(), Outcome::Processed(()));
-        assert_eq!(payment_succeeded(&db.app, &event).await.unwrap(), Outcome::Duplicate);
+        for expected in [Outcome::Processed(()), Outcome::Duplicate] {
+            assert_eq!(payment_succeeded(&db.app, "evt_1", account.unwrap_or("stripe")).await.unwrap(), expected);
+        }
     }
     assert_eq!(db.count("payments").await, 3);
 }

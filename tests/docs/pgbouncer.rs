@@ -1,4 +1,5 @@
 //! The advice for running behind PgBouncer without sqlx's statement cache.
+#![expect(dead_code, reason = "`runbook::erase` tests the rest of the page")]
 
 use idempotent_runtime::idempotent;
 use servers::Server;

@@ -1,20 +1,27 @@
 //! Stages each incident of the runbook and resolves it with the page's SQL, under the restricted account.
 
+pub(crate) mod erase;
+pub(crate) mod rerun;
+
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use idempotent_runtime::{Claim, Error, Outcome, migrate, position, purge, replay};
 use servers::{Database, Server, eventually};
 use sqlx::{AssertSqlSafe, ColumnIndex, Decode, Executor, MySqlPool, Pool, Row as _, SqlitePool, Type};
 
-use crate::fixture::{Fixture, app_url, grants, password, recipes};
+use crate::fixture::{Fixture, app_url, grants, page, password, recipes};
 
 const OLD: &str = "billing.grant_credit";
 const NEW: &str = "billing.credit";
+const PAYMENTS: &str = "CREATE TABLE payments (account bigint, cents bigint)";
 
 #[tokio::test]
 async fn postgres() {
     let db = Fixture::new().await;
     resolve_incidents(&db.app).await;
+    rerun::check(&db.app).await;
+    erase::postgres::check(&db.app).await;
 }
 
 #[tokio::test]
@@ -25,14 +32,38 @@ async fn mariadb() {
     migrate(&owner).await.unwrap();
     let account = format!("CREATE USER app IDENTIFIED BY '{}';\n{}", password(database.url()), grants());
     owner.execute(AssertSqlSafe(account)).await.unwrap();
+    owner.execute(PAYMENTS).await.unwrap();
+    owner.execute("GRANT SELECT, INSERT, DELETE ON payments TO app").await.unwrap();
 
-    resolve_incidents(&MySqlPool::connect(&app_url(database.url())).await.unwrap()).await;
+    let app = MySqlPool::connect(&app_url(database.url())).await.unwrap();
+    resolve_incidents(&app).await;
+    rerun::check(&app).await;
+    erase::mysql::check(&app).await;
 }
 
 #[tokio::test]
 async fn sqlite() {
     let database = Database::sqlite().await;
-    resolve_incidents(&SqlitePool::connect(database.url()).await.unwrap()).await;
+    let pool = SqlitePool::connect(database.url()).await.unwrap();
+    pool.execute(PAYMENTS).await.unwrap();
+    resolve_incidents(&pool).await;
+    rerun::check(&pool).await;
+    erase::sqlite::check(&pool).await;
+
+    let columns = "SELECT name FROM pragma_table_info('processed_messages')
+                   UNION SELECT name FROM pragma_table_info('processed_messages_positions')";
+    let mut columns: Vec<String> = sqlx::query_scalar(columns).fetch_all(&pool).await.unwrap();
+    columns.sort_unstable();
+    assert_eq!(documented_columns(), columns);
+}
+
+/// Returns the names in the first cells of the page's reference of the tables.
+fn documented_columns() -> Vec<String> {
+    let page = page("operating");
+    let section = page.split("\n# ").find(|section| section.starts_with("The tables")).unwrap();
+    let cells = section.lines().filter_map(|line| line.split('|').nth(1));
+    let names: BTreeSet<_> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
+    names.into_iter().map(str::to_owned).collect()
 }
 
 async fn resolve_incidents<DB>(pool: &Pool<DB>)
@@ -50,7 +81,9 @@ where
         traffic,
         find_claim,
         find_position,
+        _,
         delete_claim,
+        _,
         find_expected,
         skip,
         skip_first,
@@ -83,7 +116,7 @@ where
     assert_eq!(first_column(&find_claim).await, [OLD]);
     assert_eq!(run(&find_position).await[0].get::<i64, _>(1), 5);
 
-    // A dead letter has to run again.
+    // A processed message has to run again.
     run(&delete_claim).await;
     assert_eq!(deliver(claim(OLD, "evt_123")).await, Outcome::Processed(1));
 
@@ -135,7 +168,7 @@ where
 
 #[tokio::test]
 async fn a_blocked_session_is_listed_with_its_blocker() {
-    let [.., recipe] = recipes::<16>("operating");
+    let [.., recipe] = recipes::<18>("operating");
     let db = Fixture::new().await;
     let mut blocker = db.owner.begin().await.unwrap();
     let pid: i32 = sqlx::query_scalar("SELECT pg_backend_pid()").fetch_one(&mut *blocker).await.unwrap();

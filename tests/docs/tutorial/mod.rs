@@ -138,6 +138,11 @@ async fn the_tutorial_ends_in_a_working_service() {
     // What the page says about the finished service, but does not show.
     let signed = r#"send "$EVENT" -H "X-Signature: $(sign "$EVENT")""#;
     assert_eq!(reader.shell(r#"send "$EVENT" -H "X-Signature: $(sign other)""#).await, " 401\n");
+    // An ignored event has no claim, so its id still runs once its type is one that the service handles.
+    for (kind, response) in [("refunded", "ignored 200\n"), ("credited", "processed 200\n")] {
+        let event = format!(r#"{{"id": "evt_0", "type": "{kind}", "account": "ada", "cents": 1}}"#);
+        assert_eq!(reader.shell(&format!("EVENT='{event}'; {signed}")).await, response);
+    }
     server.stop().await;
     assert_eq!(reader.shell(signed).await, "try again 503\n");
     server.restart().await;

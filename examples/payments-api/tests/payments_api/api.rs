@@ -1,8 +1,11 @@
 //! Starts the server and sends it requests.
 
+use std::io::{Read as _, Write as _};
+use std::net::{Shutdown, TcpStream};
+
 use reqwest::header::HeaderMap;
 use reqwest::{Client, RequestBuilder};
-use servers::{Database, Service, free_port};
+use servers::{Database, Service, eventually, free_port};
 use sqlx::PgPool;
 
 #[derive(Clone)]
@@ -40,6 +43,20 @@ impl Api {
 
     pub(crate) async fn pay(&self, key: &str, body: &str) -> Response {
         send(self.request("alice/payments", key, body)).await.unwrap()
+    }
+
+    /// Sends a payment that a lock blocks, and disconnects. Returns when the server has given up on the response.
+    pub(crate) async fn pay_and_disconnect(&self, key: &str, body: &str) {
+        let blocked =
+            "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'relation'";
+        let before = self.number(blocked).await;
+        let mut stream = TcpStream::connect(self.url.trim_start_matches("http://")).unwrap();
+        let headers =
+            format!("Content-Type: application/json\r\nContent-Length: {}\r\nIdempotency-Key: {key}", body.len());
+        write!(stream, "POST /accounts/alice/payments HTTP/1.1\r\nHost: api\r\n{headers}\r\n\r\n{body}").unwrap();
+        eventually("the payment is blocked", async || self.number(blocked).await > before).await;
+        stream.shutdown(Shutdown::Write).unwrap();
+        assert_eq!(stream.read(&mut [0]).unwrap(), 0, "the server answered");
     }
 
     pub(crate) async fn number(&self, sql: &'static str) -> i64 {

@@ -90,6 +90,7 @@ async fn an_invalid_request_is_explained_and_leaves_its_key_unused() {
     sqlx::raw_sql("ALTER TABLE payments ALTER payee TYPE varchar(4)").execute(&api.pool).await.unwrap();
     for (account, key, body, status, detail) in [
         ("alice", "", PAYMENT, 400, "Idempotency-Key"),
+        ("alice", "\"\"", PAYMENT, 400, "Idempotency-Key"),
         ("alice", "\" \"", PAYMENT, 400, "Idempotency-Key"),
         ("alice", "é", PAYMENT, 400, "ASCII"),
         ("alice", "1", "cents=1200", 400, "JSON"),
@@ -141,6 +142,17 @@ async fn claims_that_store_only_an_id_are_compared_and_replayed() {
         let declined = api.pay("declined", DECLINED).await;
         assert_eq!((declined.status, declined.replayed), (402, true));
     }
+
+    // The runbook's erasure, first with both claims of each request, and then with only the old one.
+    let runbook = include_str!("../../../../idempotent-runtime/src/guide/operating.md");
+    let erase = runbook.lines().find(|line| line.contains("SET value = NULL")).unwrap().replace("Zo%C3%AB", "alice");
+    for statement in [&erase, "DELETE FROM processed_messages WHERE consumer = 'payments-api.respond'"] {
+        sqlx::raw_sql(sqlx::AssertSqlSafe(statement)).execute(&api.pool).await.unwrap();
+        assert_eq!(api.number("SELECT count(value) + count(fingerprint) FROM processed_messages").await, 0);
+        for key in ["paid", "declined"] {
+            assert_eq!(api.pay(key, PAYMENT).await.status, 409, "{key}");
+        }
+    }
     assert_eq!(api.payments().await, 0);
 }
 
@@ -157,6 +169,21 @@ async fn a_running_request_conflicts_with_its_retry_and_outlasts_sigterm() {
     lock.rollback().await.unwrap();
     assert_eq!(next_status().await, 201);
     assert!(service.wait().await.success());
+}
+
+#[tokio::test]
+async fn a_payment_is_finished_without_its_client_even_during_a_shutdown() {
+    let (api, mut service) = Api::start(Database::postgres().await).await;
+    let lock = api.pool.begin_with("BEGIN; LOCK accounts").await.unwrap();
+    api.pay_and_disconnect("1", PAYMENT).await;
+    lock.rollback().await.unwrap();
+    let retry = api.pay("1", PAYMENT).await;
+    assert_eq!((retry.status, retry.replayed), (201, true));
+
+    let lock = api.pool.begin_with("BEGIN; LOCK accounts").await.unwrap();
+    api.pay_and_disconnect("2", PAYMENT).await;
+    service.shut_down_while_blocked("TERM", lock).await;
+    assert_eq!(api.payments().await, 2);
 }
 
 #[tokio::test]

@@ -1,0 +1,92 @@
+//! The runbook's recipe for erasing a customer's data.
+
+use crate::fixture::recipes;
+
+pub(crate) fn statement() -> String {
+    let recipes = recipes::<18>("operating");
+    recipes.into_iter().find(|sql| sql.contains("SET value = NULL")).unwrap()
+}
+
+/// Names that are escaped, quoted or hashed, each followed by one that a careless comparison would take for it.
+fn customers() -> Vec<String> {
+    let short = ["Zoë", "Zo%C3%AB", "zoë", "o'brien", "o''brien", r"a\b", r"a\\b", "a%", "a_", "ab", "ab ", "\"ab\""];
+    let long = ["x".repeat(128), "x".repeat(129), "x".repeat(130), "é".repeat(22), "é".repeat(23)];
+    short.into_iter().map(str::to_owned).chain(long).collect()
+}
+
+/// Compiles the page's code for one database, by giving that database's types the names of PostgreSQL's.
+macro_rules! on_database {
+    ($name:ident, $pool:ident, $options:ident, $connect_options:ident, $parameter:literal) => {
+        #[expect(dead_code, reason = "the page also has the recipe for PgBouncer")]
+        pub(super) mod $name {
+            use idempotent_runtime::{Error, Outcome, Template, deliver, replay, replay_batch};
+            use sqlx::AssertSqlSafe;
+
+            mod sqlx {
+                pub(super) use ::sqlx::{$pool as PgPool, *};
+
+                pub(super) mod postgres {
+                    pub(crate) use ::sqlx::$name::{$connect_options as PgConnectOptions, $options as PgPoolOptions};
+                }
+            }
+
+            include_page!("operating");
+
+            pub(crate) async fn check(pool: &PgPool) {
+                let claim = |consumer, sender: &dyn KeyPart| Claim::new(consumer, "k").unwrap().sender(sender);
+                let respond = async |claim: Claim| replay(pool, &claim, async |_| Ok::<_, sqlx::Error>(1)).await;
+                let by_statement = super::statement();
+                let by_parameter = by_statement.replace("'Zo%C3%AB'", $parameter);
+                let erase = async |sender: &dyn KeyPart| {
+                    let stored = stored_sender(pool, sender).await.unwrap();
+                    let statement = sqlx::query(AssertSqlSafe(by_parameter.as_str())).bind(stored);
+                    statement.execute(pool).await.unwrap().rows_affected()
+                };
+
+                let customers = super::customers();
+                for customer in &customers {
+                    respond(claim("erase.both", customer).fingerprint("first")).await.unwrap();
+                    respond(claim("erase.replay", customer)).await.unwrap();
+                    let compared = claim("erase.fingerprint", customer).fingerprint("first").sequence("order", 1);
+                    deliver(pool, &compared, async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
+                }
+
+                for customer in &customers {
+                    // The erasures so far have left this customer alone.
+                    let both = claim("erase.both", customer).fingerprint("first");
+                    let changed = claim("erase.fingerprint", customer).fingerprint("second").sequence("order", 2);
+                    assert_eq!(respond(both.clone()).await.unwrap(), Outcome::Replayed(1), "{customer}");
+                    let error = respond(changed.clone()).await.unwrap_err();
+                    assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+
+                    if customer == "Zoë" {
+                        pool.execute(AssertSqlSafe(by_statement.as_str())).await.unwrap();
+                    } else {
+                        assert_eq!(erase(customer).await, 3, "{customer}");
+                    }
+
+                    let retries = [both.clone(), both.fingerprint("second"), claim("erase.replay", customer), changed];
+                    for retry in retries {
+                        assert_eq!(respond(retry.clone()).await.unwrap(), Outcome::Duplicate, "{customer}");
+                        let batch = replay_batch(pool, [Ok(retry)], async |_, _| Ok::<_, sqlx::Error>(1)).await;
+                        assert!(matches!(batch.unwrap()[..], [Ok(Outcome::Duplicate)]), "{customer}");
+                    }
+                }
+
+                let template = Template::new("eu-{name}", &[&"Jean-Luc"]).unwrap();
+                respond(claim("erase.both", &template).fingerprint("first")).await.unwrap();
+                assert_eq!(erase(&template).await, 1);
+
+                // A blank name must not be taken for the empty sender of other handlers.
+                stored_sender(pool, "").await.unwrap_err();
+                let left = "SELECT 1 FROM processed_messages WHERE consumer = 'lookup'
+                            OR consumer LIKE 'erase.%' AND (value IS NOT NULL OR fingerprint IS NOT NULL)";
+                assert!(pool.fetch_all(left).await.unwrap().is_empty());
+            }
+        }
+    };
+}
+
+on_database!(postgres, PgPool, PgPoolOptions, PgConnectOptions, "$1");
+on_database!(mysql, MySqlPool, MySqlPoolOptions, MySqlConnectOptions, "?");
+on_database!(sqlite, SqlitePool, SqlitePoolOptions, SqliteConnectOptions, "?");

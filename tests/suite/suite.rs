@@ -29,7 +29,7 @@ mod replay;
 mod secrets;
 mod sequence;
 mod spans;
-mod testing_check;
+pub(crate) mod testing_check;
 mod testing_stored;
 pub(crate) mod transient;
 pub(crate) mod wait;

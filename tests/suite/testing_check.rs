@@ -1,17 +1,71 @@
 //! `testing::check` accepts idempotent handlers and reports faulty ones.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
+use std::time::Duration;
 
-use idempotent_runtime::testing;
+use idempotent_runtime::{Outcome, deliver, join, testing};
+use sqlx::Executor as _;
+use sqlx::pool::PoolOptions;
+use tokio::time::{advance, pause, resume, sleep};
 
 use crate::IDENTIFIER_QUOTE;
-use crate::suite::harness::World;
+use crate::suite::harness::{World, claim, deliver_to, record};
+
+/// Moves tokio's clock on, so that the test does not have to wait.
+pub(crate) async fn skip_seconds(seconds: u64) {
+    pause();
+    advance(Duration::from_secs(seconds)).await;
+    resume();
+}
+
+/// Asserts that a failure of the check has this symptom, and names a helper that uses the pool as its cause.
+#[track_caller]
+pub(crate) fn assert_blames_a_helper(result: sqlx::Result<()>, symptom: &str) {
+    let error = result.unwrap_err().to_string();
+    assert!(error.contains(symptom) && error.contains("a helper uses a pool"), "{error}");
+}
 
 #[tokio::test]
-async fn an_idempotent_handler_passes() {
+async fn a_handler_passes_although_its_first_run_is_slow_and_its_test_creates_a_fixture() {
     let world = World::new().await;
-    let deliver = async |n: u64| world.deliver(&n.to_string()).await;
+    let has_run = Cell::new(false);
+    let deliver = async |n: u64| {
+        world.run("CREATE TABLE IF NOT EXISTS fixture (id int)").await;
+        deliver_to(&world.pool, &n.to_string(), async |tx| {
+            if !has_run.replace(true) {
+                skip_seconds(45).await;
+                // Meanwhile the check asks whether the delivery is blocked.
+                sleep(Duration::from_millis(300)).await;
+            }
+            record(tx, "m").await
+        })
+        .await
+    };
     testing::check(&world.pool, deliver).await.unwrap();
+    assert_eq!(world.effects().await, world.claims().await);
+}
+
+#[tokio::test]
+async fn a_joined_handler_with_consecutive_numbers_passes_on_a_pool_of_one_connection() {
+    let world = World::with(PoolOptions::new().max_connections(1)).await;
+    let first = OnceCell::new();
+    let deliver = async |n: u64| {
+        let claim = claim(&n.to_string()).sequence("ledger", n - first.get_or_init(|| n)).consecutive_from(0);
+        let mut tx = world.pool.begin().await?;
+        let outcome = join(&mut tx, &claim, async |tx| record(tx, "m").await).await?;
+        tx.commit().await.map(|()| outcome)
+    };
+    testing::check(&world.pool, deliver).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_helper_that_reads_through_a_pool_of_one_connection_is_found() {
+    let world = World::with(PoolOptions::new().max_connections(1)).await;
+    let deliver = async |n: u64| {
+        let helper = async { tokio::join!(world.pool.execute("SELECT * FROM effects"), skip_seconds(30)).0 };
+        deliver(&world.pool, &claim(&n.to_string()), async |_| helper.await).await
+    };
+    assert_blames_a_helper(testing::check(&world.pool, deliver).await, "PoolTimedOut");
 }
 
 #[tokio::test]
@@ -30,17 +84,17 @@ async fn an_effect_outside_the_transaction_is_found() {
         world.deliver(&n.to_string()).await
     };
     let error = testing::check(&world.pool, deliver).await.unwrap_err().to_string();
-    assert!(error.contains("a redelivery changed the table") && error.contains("effects"), "{error}");
+    assert!(error.contains("writes outside the handler's transaction") && error.contains("effects"), "{error}");
 }
 
 /// Asserts that the check names `table` if a redelivery runs `statement` outside the transaction.
 async fn assert_change_is_found(world: &World, statement: &str, table: &str) {
-    let is_redelivery = Cell::new(false);
     let deliver = async |n: u64| {
-        if is_redelivery.replace(true) {
+        let outcome = world.deliver(&n.to_string()).await?;
+        if outcome.is_duplicate() {
             world.run(statement).await;
         }
-        world.deliver(&n.to_string()).await
+        Ok::<_, sqlx::Error>(outcome)
     };
     let error = testing::check(&world.pool, deliver).await.expect_err(statement).to_string();
     assert!(error.contains("a redelivery changed the table") && error.contains(table), "{statement}: {error}");
@@ -80,6 +134,9 @@ async fn a_dropped_table_is_found() {
 async fn a_pool_that_never_becomes_idle_is_reported() {
     let world = World::new().await;
     let _held = world.pool.acquire().await.unwrap();
-    let error = testing::check(&world.pool, async |n: u64| world.deliver(&n.to_string()).await).await.unwrap_err();
+    // The paused clock jumps to the end of the wait. It would also make a real delivery time out.
+    pause();
+    let error = testing::check(&world.pool, async |_| Ok::<_, sqlx::Error>(Outcome::Processed(()))).await.unwrap_err();
+    resume();
     assert!(error.to_string().contains("did not become idle"), "{error}");
 }

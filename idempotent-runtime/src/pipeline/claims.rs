@@ -53,6 +53,8 @@ pub(super) async fn decide<DB: Store>(
     duplicates::compare_with_stored::<DB>(connection, delivery).await?;
     sequence::decide_in_input_order::<DB>(connection, delivery, lock_wait).await?;
     expiry::check_timestamps::<DB>(connection, delivery, inserted.now).await?;
+    #[cfg(feature = "testing")]
+    super::nesting::breakpoint(super::nesting::Stage::BeforeHandler).await;
     delivery.handler_start = Some(Instant::now());
     Ok(())
 }

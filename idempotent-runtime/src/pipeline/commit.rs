@@ -142,7 +142,7 @@ pub(super) async fn prepare_commit<DB: Store>(
     delivery: &Delivery<'_>,
 ) -> sqlx::Result<Option<String>> {
     #[cfg(feature = "testing")]
-    super::nesting::breakpoint().await;
+    super::nesting::breakpoint(super::nesting::Stage::BeforeCommit).await;
     reject_unfinished_joins::<DB>(connection, delivery).await?;
 
     let mut values = Vec::new();

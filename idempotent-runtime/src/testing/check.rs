@@ -1,42 +1,50 @@
-//! Checks a handler against redelivery, concurrent delivery and cancellation.
+//! Checks a handler against rollback, redelivery, concurrent delivery and cancellation.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::future::poll_fn;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::pin::pin;
-use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use futures_util::future::{Either, join_all, select};
-use sqlx::Pool;
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep};
+use futures_util::future::join_all;
+use sqlx::{ConnectOptions as _, Pool};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::database::Database;
 use crate::outcome::Outcome;
-use crate::pipeline::nesting::BREAKPOINT;
-use crate::store::request::fetch_text;
+use crate::pipeline::nesting::{Stage, cancel_at};
+use crate::store::request::{RawValue, fetch_text};
 use crate::store::token::random_token;
 
 const CONCURRENT_DELIVERIES: usize = 8;
 
-/// Longer than the library and sqlx together take to give up on a connection.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
-
 /// The number of awaits varies between deliveries, so a single message might never be cancelled at the one that matters.
 const CANCELLED_MESSAGES: u64 = 8;
 
-/// Checks a handler against redelivery, concurrent delivery and cancellation.
+/// Longer than the library and sqlx together take to give up on a connection.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How often the check asks whether an unfinished delivery is blocked or only slow.
+const BLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(20);
+
+const HELPER_USES_POOL: &str = "a helper uses a pool instead of the handler's transaction, and so waits for a lock or \
+                                a connection that the handler itself holds; pass the helper `tx`";
+
+/// Checks a handler against rollback, redelivery, concurrent delivery and cancellation.
 ///
 /// `deliver` builds a message from a number and delivers it. The same number must give the same message. The numbers
 /// differ on every run. It must await the handler itself, because a spawned task cannot be rolled back or cancelled.
 ///
-/// 1. One message is delivered twice. The second delivery must not change any table.
-/// 2. One message is delivered eight times concurrently. Only one delivery may process it.
-/// 3. One message is rolled back after its handler has returned. That must not change any table.
+/// 1. The handler's first run is rolled back after it has returned. That must not change any table.
+/// 2. That message is delivered twice more. Its last delivery must not change any table. Both steps are repeated with a
+///    second message.
+/// 3. One message is delivered eight times concurrently. Only one delivery may process it.
 /// 4. Several messages are cancelled at each await in turn and redelivered. Each may change the tables only once.
+///
+/// A delivery may take any time, but it fails the check if it is waiting for a lock after 20 seconds. That happens when
+/// a helper uses the pool for a row that the handler has locked. To find helpers that only read through the pool,
+/// [use a pool of one connection](crate::guide::testing#find-helpers-that-use-the-pool).
 ///
 /// The check reads every table many times, so give the test its own small database. With SQLite, use a file:
 /// `sqlite::memory:` is lost when its last connection closes. The check cannot see effects on other services, or rows
@@ -83,147 +91,148 @@ where
 {
     // At most 53 bits, so that it survives being stored as a JSON number.
     let first = random_token().unsigned_abs() >> 10;
+    let check = Check { pool, deliver };
 
-    check_redelivery(pool, &deliver, first).await?;
-    check_concurrent_delivery(&deliver, first + 1).await?;
-    check_rollback(pool, &deliver, first + 2).await?;
+    // A leaked write may change something only for the first message, or only once an earlier one has committed.
+    check.rollback_and_redelivery(first).await?;
+    check.rollback_and_redelivery(first + 1).await?;
+
+    check.concurrent_delivery(first + 2).await?;
     for offset in 0..CANCELLED_MESSAGES {
-        check_cancellation(pool, &deliver, first + 3 + offset).await?;
+        check.cancellation(first + 3 + offset).await?;
     }
     Ok(())
 }
 
-async fn check_redelivery<DB: Database, T, E: Debug>(
-    pool: &Pool<DB>,
-    deliver: &impl AsyncFn(u64) -> Result<Outcome<T>, E>,
-    message: u64,
-) -> sqlx::Result<()> {
-    match deliver(message).await {
-        Ok(Outcome::Processed(_)) => {}
-        Ok(outcome) => {
+struct Check<'p, DB: Database, F> {
+    pool: &'p Pool<DB>,
+    deliver: F,
+}
+
+impl<DB: Database, T, E: Debug, F: AsyncFn(u64) -> Result<Outcome<T>, E>> Check<'_, DB, F> {
+    async fn rollback_and_redelivery(&self, message: u64) -> sqlx::Result<()> {
+        let outcome = expect_success("the first delivery of a message", self.deliver_after_rollback(message).await?)?;
+        if !outcome.is_processed() {
             let outcome = outcome.as_str();
             return fail(format!("the first delivery of a message was `{outcome}`: is its number in the key?"));
         }
-        Err(error) => return fail(format!("the first delivery of a message failed: {error:?}")),
-    }
 
-    let before = Tables::read(pool).await?;
-    match deliver(message).await {
-        Ok(Outcome::Processed(_)) => {
-            return fail("a redelivery was processed again: the key differs between deliveries".to_owned());
+        let before = Tables::read(self.pool).await?;
+        if expect_success("a redelivery", self.watch((self.deliver)(message)).await?)?.is_processed() {
+            return fail("a redelivery was processed again: the key differs between deliveries");
         }
-        Ok(_) => {}
-        Err(error) => return fail(format!("a redelivery failed instead of being skipped: {error:?}")),
+        match before.first_difference(&Tables::read(self.pool).await?) {
+            Some(table) => fail(format!(
+                "a redelivery changed the table {table}: something writes outside the handler's transaction, or \
+                 another test uses this database"
+            )),
+            None => Ok(()),
+        }
     }
-    let after = Tables::read(pool).await?;
 
-    match before.first_difference(&after) {
-        Some(table) => fail(format!(
-            "a redelivery changed the table {table}: something writes outside the handler's transaction, or another \
-             test uses this database"
-        )),
-        None => Ok(()),
+    /// Checks that a rollback undoes all of the handler's writes. Returns the result of the first delivery that ends.
+    async fn deliver_after_rollback(&self, message: u64) -> sqlx::Result<Result<Outcome<T>, E>> {
+        // This lets `deliver` create its fixtures, which are not the handler's writes.
+        if let Some(result) = self.watch(cancel_at(Stage::BeforeHandler, (self.deliver)(message))).await? {
+            return Ok(result.inspect(|_| {
+                tracing::warn!("`testing::check` cannot roll back a handler that runs in another task");
+            }));
+        }
+        let before = Tables::read(self.pool).await?;
+        if let Some(result) = self.watch(cancel_at(Stage::BeforeCommit, (self.deliver)(message))).await? {
+            return Ok(result);
+        }
+        match before.first_difference(&Tables::read(self.pool).await?) {
+            Some(table) => fail(format!(
+                "a delivery that was rolled back changed the table {table}, so something writes outside the handler's \
+                 transaction: with its redelivery, the message would have changed the tables more than once"
+            )),
+            None => self.watch((self.deliver)(message)).await,
+        }
     }
-}
 
-async fn check_concurrent_delivery<T, E: Debug>(
-    deliver: &impl AsyncFn(u64) -> Result<Outcome<T>, E>,
-    message: u64,
-) -> sqlx::Result<()> {
-    let results = join_all((0..CONCURRENT_DELIVERIES).map(|_| deliver(message))).await;
-    let processed = results.iter().flatten().filter(|outcome| outcome.is_processed()).count();
-    if processed == 1 {
-        return Ok(());
-    }
-    let cause = match results.iter().find_map(|result| result.as_ref().err()) {
-        Some(error) => format!("{error:?}"),
-        None if processed == 0 => "another message has the same key or sequence number".to_owned(),
-        None => "the key differs between deliveries".to_owned(),
-    };
-    fail(format!("{processed} of {CONCURRENT_DELIVERIES} concurrent deliveries processed the message: {cause}"))
-}
-
-async fn check_rollback<DB: Database, T, E: Debug>(
-    pool: &Pool<DB>,
-    deliver: &impl AsyncFn(u64) -> Result<Outcome<T>, E>,
-    message: u64,
-) -> sqlx::Result<()> {
-    let before = Tables::read(pool).await?;
-    let reached = Arc::new(Notify::new());
-    let delivery = BREAKPOINT.scope(Arc::clone(&reached), deliver(message));
-    match select(pin!(delivery), pin!(reached.notified())).await {
-        Either::Left((Err(error), _)) => return fail(format!("the first delivery of a message failed: {error:?}")),
-        Either::Left((Ok(_), _)) => {
-            tracing::warn!("`testing::check` cannot roll back a handler that runs in another task");
+    async fn concurrent_delivery(&self, message: u64) -> sqlx::Result<()> {
+        let results = self.watch(join_all((0..CONCURRENT_DELIVERIES).map(|_| (self.deliver)(message)))).await?;
+        let processed = results.iter().flatten().filter(|outcome| outcome.is_processed()).count();
+        if processed == 1 {
             return Ok(());
         }
-        Either::Right(_) => {}
+        let cause = match results.iter().find_map(|result| result.as_ref().err()) {
+            Some(error) => describe(error),
+            None if processed == 0 => "another message has the same key or sequence number".to_owned(),
+            None => "the key differs between deliveries".to_owned(),
+        };
+        fail(format!("{processed} of {CONCURRENT_DELIVERIES} concurrent deliveries processed the message: {cause}"))
     }
-    wait_until_idle(pool).await?;
 
-    if let Some(table) = before.first_difference(&Tables::read(pool).await?) {
-        return fail(format!(
-            "a delivery that was rolled back changed the table {table}, so something writes outside the handler's \
-             transaction: with its redelivery, the message would have changed the tables more than once"
-        ));
-    }
-    match deliver(message).await {
-        Ok(_) => Ok(()),
-        Err(error) => fail(format!("a message failed after a delivery was rolled back: {error:?}")),
-    }
-}
+    async fn cancellation(&self, message: u64) -> sqlx::Result<()> {
+        let mut before = Tables::read(self.pool).await?;
+        let mut changes = Vec::new();
+        for polls in 1.. {
+            let result = self.watch(cancel_after(polls, (self.deliver)(message))).await?;
+            let after = Tables::read(self.pool).await?;
+            if let Some(table) = before.first_difference(&after) {
+                changes.push(format!("{table} (cancelled at await {polls})"));
+            }
+            before = after;
 
-async fn check_cancellation<DB: Database, T, E: Debug>(
-    pool: &Pool<DB>,
-    deliver: &impl AsyncFn(u64) -> Result<Outcome<T>, E>,
-    message: u64,
-) -> sqlx::Result<()> {
-    let mut before = Tables::read(pool).await?;
-    let mut changes = Vec::new();
-    for polls in 1.. {
-        let result = cancel_after(polls, deliver(message)).await;
-        wait_until_idle(pool).await?;
-
-        let after = Tables::read(pool).await?;
-        if let Some(table) = before.first_difference(&after) {
-            changes.push(format!("{table} (cancelled at await {polls})"));
+            if let Some(result) = result {
+                expect_success("the delivery after a cancellation", result)?;
+                break;
+            }
         }
-        before = after;
+        if changes.len() > 1 {
+            return fail(format!(
+                "a message that was cancelled and redelivered changed the tables more than once, so something writes \
+                 outside the handler's transaction: {}",
+                changes.join(", ")
+            ));
+        }
+        Ok(())
+    }
 
-        match result {
-            None => {}
-            Some(Ok(_)) => break,
-            Some(Err(error)) => return fail(format!("a message failed after a delivery was cancelled: {error:?}")),
+    /// Awaits a delivery, and fails if it is blocked.
+    async fn watch<O>(&self, delivery: impl Future<Output = O>) -> sqlx::Result<O> {
+        let mut delivery = Box::pin(delivery);
+        loop {
+            if let Ok(output) = timeout(BLOCK_CHECK_INTERVAL, &mut delivery).await {
+                return Ok(output);
+            }
+            // SQLite cannot say, and MySQL needs the PROCESS privilege. A second connection in use is the next best sign.
+            let uses_second_connection = self.pool.size() as usize > self.pool.num_idle() + 1;
+            if has_blocked_session(self.pool).await.unwrap_or(uses_second_connection) {
+                return fail(format!("a delivery is stuck waiting for a lock: {HELPER_USES_POOL}"));
+            }
         }
     }
-    if changes.len() > 1 {
-        return fail(format!(
-            "a message that was cancelled and redelivered changed the tables more than once, so something writes \
-             outside the handler's transaction: {}",
-            changes.join(", ")
-        ));
-    }
-    Ok(())
 }
 
-fn fail(problem: String) -> sqlx::Result<()> {
-    Err(sqlx::Error::InvalidArgument(problem))
+fn fail<T>(problem: impl Into<String>) -> sqlx::Result<T> {
+    Err(sqlx::Error::InvalidArgument(problem.into()))
 }
 
-/// A hash of each table's rows, by table name.
-struct Tables(BTreeMap<String, u64>);
+fn expect_success<T>(delivery: &str, result: Result<T, impl Debug>) -> sqlx::Result<T> {
+    result.or_else(|error| fail(format!("{delivery} failed: {}", describe(&error))))
+}
+
+/// The error's type is the application's, so only the reader can tell whether the hint applies.
+fn describe(error: &impl Debug) -> String {
+    format!("{error:?}; if that is a timeout or a locked database, the usual cause is that {HELPER_USES_POOL}")
+}
+
+/// The sorted rows of each table, by table name.
+struct Tables(BTreeMap<String, Vec<Vec<RawValue>>>);
 
 impl Tables {
     async fn read<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<Self> {
+        wait_until_idle(pool).await?;
         let mut connection = pool.acquire().await?;
         let mut tables = BTreeMap::new();
         for table in fetch_text::<DB>(&mut connection, DB::LIST_TABLES).await? {
             let (name, sql) = (table[0].clone(), &table[1]);
             let mut rows = DB::fetch_raw(&mut connection, sql).await?;
             rows.sort_unstable();
-            let mut hasher = DefaultHasher::new();
-            rows.hash(&mut hasher);
-            tables.insert(name, hasher.finish());
+            tables.insert(name, rows);
         }
         Ok(Self(tables))
     }
@@ -234,14 +243,22 @@ impl Tables {
     }
 }
 
-/// Waits for cancelled deliveries to release their connections, since a commit may be in flight.
+/// Asks the server whether a session is waiting for a lock. The database is the test's own, so a delivery holds that lock.
+async fn has_blocked_session<DB: Database>(pool: &Pool<DB>) -> Option<bool> {
+    let sql = DB::BLOCKED_SESSIONS?;
+    // The pool may have no connection left.
+    let mut connection = pool.connect_options().connect().await.ok()?;
+    Some(!DB::fetch_raw(&mut connection, sql).await.ok()?.is_empty())
+}
+
+/// Waits for deliveries to release their connections, since a cancelled one may have a commit in flight.
 async fn wait_until_idle<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
     let start = Instant::now();
     while pool.num_idle() < pool.size() as usize {
         if start.elapsed() > IDLE_TIMEOUT {
             return fail(format!(
-                "the pool did not become idle within {IDLE_TIMEOUT:?} of a cancelled delivery, so the tables cannot be \
-                 compared: release any connection that the test or a background task holds"
+                "the pool did not become idle within {IDLE_TIMEOUT:?} of a delivery, so the tables cannot be compared: \
+                 release any connection that the test or a background task holds"
             ));
         }
         sleep(Duration::from_millis(10)).await;

@@ -3,4 +3,5 @@
 mod commit;
 mod connections;
 mod deferred_in_batch;
+mod outside_effects;
 mod recovery;

@@ -1,17 +1,39 @@
-//! Lets `testing::check` cancel a delivery between its handler and its commit.
+//! Lets `testing::check` cancel a delivery just before or just after its handler.
 
+use std::pin::pin;
 use std::sync::Arc;
+
+use futures_util::future::{Either, select};
+use tokio::sync::Notify;
 
 use super::frame::CURRENT;
 
-tokio::task_local! {
-    /// Set by `testing::check`, and notified by a delivery that has stopped at [`breakpoint`].
-    pub(crate) static BREAKPOINT: Arc<tokio::sync::Notify>;
+/// Where a delivery can be cancelled.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stage {
+    BeforeHandler,
+    BeforeCommit,
 }
 
-/// Stops for good if `testing::check` wants to cancel the outermost delivery between its handler and its commit.
-pub(crate) async fn breakpoint() {
-    if CURRENT.with_borrow(Option::is_none) && BREAKPOINT.try_with(|reached| reached.notify_one()).is_ok() {
+tokio::task_local! {
+    static BREAKPOINT: (Stage, Arc<Notify>);
+}
+
+/// Drops `future` when its outermost delivery reaches `stage`. Returns `None` if that happened.
+pub(crate) async fn cancel_at<F: Future>(stage: Stage, future: F) -> Option<F::Output> {
+    let reached = Arc::new(Notify::new());
+    let future = BREAKPOINT.scope((stage, Arc::clone(&reached)), future);
+    match select(pin!(future), pin!(reached.notified())).await {
+        Either::Left((output, _)) => Some(output),
+        Either::Right(_) => None,
+    }
+}
+
+/// Stops for good if [`cancel_at`] is waiting for this stage.
+pub(crate) async fn breakpoint(stage: Stage) {
+    let Ok((wanted, reached)) = BREAKPOINT.try_with(Clone::clone) else { return };
+    if stage == wanted && CURRENT.with_borrow(Option::is_none) {
+        reached.notify_one();
         std::future::pending::<()>().await;
     }
 }

@@ -11,7 +11,7 @@ mod open_join;
 mod running;
 
 #[cfg(feature = "testing")]
-pub(crate) use self::breakpoint::{BREAKPOINT, breakpoint};
+pub(crate) use self::breakpoint::{Stage, breakpoint, cancel_at};
 pub(crate) use self::frame::{Frame, Witness, count_joins, reported_index};
 pub(super) use self::open_join::OpenJoin;
 pub(crate) use self::running::Running;

@@ -48,6 +48,14 @@ impl Schema for MySql {
             WHERE table_schema = database() AND table_type IN ('BASE TABLE', 'SYSTEM VERSIONED')
         ) AS listed";
 
+    // The state shows a wait for a table or a named lock. Only InnoDB knows of a wait for a row.
+    #[cfg(feature = "testing")]
+    const BLOCKED_SESSIONS: Option<&str> = Some(
+        "SELECT id
+        FROM information_schema.processlist LEFT JOIN information_schema.innodb_trx ON trx_mysql_thread_id = id
+        WHERE db = database() AND (state LIKE '% lock' OR trx_state = 'LOCK WAIT')",
+    );
+
     // - DDL that waits for a table lock blocks every later delivery, so it gives up after two seconds and is retried.
     // - The SQL files build statements from literals, which some character sets cannot hold.
     // - MariaDB would apply the application's statement time limit to DDL.

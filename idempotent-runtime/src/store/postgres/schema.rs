@@ -63,6 +63,12 @@ impl Schema for Postgres {
         FROM pg_tables
         WHERE schemaname !~ '^pg_' AND schemaname <> 'information_schema'";
 
+    // Unlike a session's wait event, its locks are visible to other roles.
+    #[cfg(feature = "testing")]
+    const BLOCKED_SESSIONS: Option<&str> = Some(
+        "SELECT pid FROM pg_stat_activity JOIN pg_locks USING (pid) WHERE datname = current_database() AND NOT granted",
+    );
+
     fn begin_migration(_server: Server) -> String {
         BEGIN_MIGRATION.to_owned()
     }

@@ -46,6 +46,10 @@ pub(crate) trait Schema: Store {
     #[cfg(feature = "testing")]
     const LIST_TABLES: &'static str;
 
+    /// Selects the sessions of this database that are waiting for a lock, for `testing::check`.
+    #[cfg(feature = "testing")]
+    const BLOCKED_SESSIONS: Option<&'static str> = None;
+
     /// Returns the SQL that prepares a connection for DDL. On a server, it selects the session's id.
     fn begin_migration(server: Server) -> String;
 

@@ -119,10 +119,10 @@ async fn every_function_reports_missing_tables() {
 async fn unique_violation_in_the_handler_is_an_error() {
     let world = World::new().await;
     world.run("CREATE UNIQUE INDEX own ON effects (id)").await;
-    for key in ["first", "second"] {
-        let outcome = deliver(&world.pool, &claim(key), async |tx| record(tx, "same").await).await;
-        assert_eq!(outcome.ok(), (key == "first").then_some(Outcome::Processed(())));
-    }
+    let deliver = async |key| deliver(&world.pool, &claim(key), async |tx| record(tx, "same").await).await;
+    assert_eq!(deliver("first").await.unwrap(), Outcome::Processed(()));
+    let error = deliver("second").await.unwrap_err();
+    assert!(error.as_database_error().unwrap().is_unique_violation(), "{error}");
     assert_eq!((world.effects().await, world.claims().await), (1, 1));
 }
 
@@ -133,5 +133,6 @@ async fn violation_of_an_extra_unique_index_is_an_error() {
     world.run(&format!("CREATE UNIQUE INDEX own ON processed_messages ({})", crate::KEY)).await;
     assert!(world.deliver("m").await.unwrap().is_processed());
     let claim = claim("m").sender("another");
-    deliver(&world.pool, &claim, async |tx| record(tx, "m").await).await.unwrap_err();
+    let error = deliver(&world.pool, &claim, async |tx| record(tx, "m").await).await.unwrap_err();
+    assert!(error.as_database_error().unwrap().is_unique_violation(), "{error}");
 }

@@ -1,6 +1,6 @@
 //! `migrate` at startup. Upgrades, schemas and foreign tables are tested in `tests/compat`.
 
-use idempotent_runtime::{Error, Outcome, idempotent, migrate};
+use idempotent_runtime::{Error, Outcome, idempotent, is_transient, migrate};
 use sqlx::Transaction;
 use sqlx::pool::PoolOptions;
 use tokio::task::JoinSet;
@@ -66,7 +66,7 @@ async fn a_read_only_session_gets_the_databases_error() {
     let database = crate::database().await;
     let pool = beginning_with(crate::READ_ONLY).connect(database.url()).await.unwrap();
     let error = migrate(&pool).await.unwrap_err();
-    assert!(Error::find(&error).is_none(), "{error}");
+    assert!(Error::find(&error).is_none() && error.as_database_error().is_some() && is_transient(&error), "{error}");
 }
 
 #[tokio::test]

@@ -8,6 +8,7 @@ use idempotent_runtime::{
 use sqlx::Transaction;
 
 use crate::Db;
+use crate::suite::batch::labels;
 use crate::suite::harness::{World, record};
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -96,9 +97,9 @@ async fn every_kind_of_timestamp_means_the_same() {
         assert!(deliver(HOUR).await.unwrap().is_processed(), "{kind}");
     }
     // The extremes of the range.
-    for (time, is_old) in [(i64::MIN, true), (i64::MAX, false)] {
+    for (time, expected) in [(i64::MIN, "Expired"), (i64::MAX, "processed")] {
         let claim = Claim::new("tests", time).unwrap().occurred_at(UnixSeconds(time));
-        assert_eq!(deliver(&world.pool, &claim, async |tx| record(tx, "m").await).await.is_err(), is_old, "{time}");
+        assert_eq!(labels(&[deliver(&world.pool, &claim, async |tx| record(tx, "m").await).await]), [expected]);
     }
 }
 

@@ -6,6 +6,7 @@ use idempotent_runtime::{Disposition, Error, replay};
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _};
 
+use crate::Db;
 use crate::suite::batch::labels;
 use crate::suite::harness::{After, World, claim, deliver_to, drop_after, record};
 
@@ -70,8 +71,10 @@ async fn handler_can_reuse_the_sentinel_savepoint_name() {
             tx.execute("SAVEPOINT idempotent_claim").await?;
             tx.execute(end).await.map(drop)
         });
-        let processed = result.await.is_ok();
-        assert_eq!(world.deliver(end).await.unwrap().is_duplicate(), processed, "{end}");
+        // On MySQL, a savepoint replaces an earlier one with its name.
+        let is_lost = <Db as sqlx::Database>::NAME == "MySQL" && end.starts_with("RELEASE");
+        assert_eq!(labels(&[result.await]), [if is_lost { "TransactionLost" } else { "processed" }], "{end}");
+        assert_eq!(world.deliver(end).await.unwrap().is_processed(), is_lost, "{end}");
     }
     assert_eq!((world.effects().await, world.claims().await), (3, 3));
 }

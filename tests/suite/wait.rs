@@ -1,10 +1,14 @@
 //! `wait`: how long a delivery waits for a concurrent one.
 
+use std::fmt::Debug;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use futures_util::StreamExt as _;
 use futures_util::future::join_all;
-use idempotent_runtime::{Disposition, Error, Outcome, deliver, idempotent, join};
+use futures_util::stream::FuturesUnordered;
+use idempotent_runtime::{Error, Outcome, deliver, idempotent, join};
+use sqlx::error::DatabaseError;
 use sqlx::pool::PoolOptions;
 use sqlx::{Pool, Transaction};
 use tokio::time::sleep;
@@ -12,6 +16,9 @@ use tokio::time::sleep;
 use crate::Db;
 use crate::suite::batch::labels;
 use crate::suite::harness::{World, beginning_with, claim, drop_after, record, settings};
+
+/// How late a delivery may give up on a busy machine. With a short `wait` added, it is still less than the default.
+const SLACK: Duration = Duration::from_millis(4500);
 
 #[idempotent(key = "{id}", wait = "0s", consumer = "tests.impatient")]
 async fn impatient(tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<String> {
@@ -27,6 +34,14 @@ pub(crate) async fn hold(world: &World, keys: &[&str]) -> Transaction<'static, D
     holder
 }
 
+/// Asserts that a call returns `InProgress` soon after `wait` has passed.
+pub(crate) async fn assert_gives_up_after<T: Debug>(wait: Duration, call: impl Future<Output = sqlx::Result<T>>) {
+    let start = Instant::now();
+    let error = call.await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::InProgress { .. })), "{error}");
+    assert!((wait..wait + SLACK).contains(&start.elapsed()), "{:?} instead of {wait:?}", start.elapsed());
+}
+
 #[tokio::test]
 async fn a_short_wait_ends_before_the_default_and_leaves_no_setting() {
     let world = World::with(beginning_with(crate::SET_LIMIT).max_connections(1)).await;
@@ -36,10 +51,8 @@ async fn a_short_wait_ends_before_the_default_and_leaves_no_setting() {
 
     let _holder = hold(&world, &["m"]).await;
     for wait in [Duration::ZERO, Duration::from_millis(300)] {
-        let start = Instant::now();
-        let error = deliver(&world.pool, &claim("m").wait(wait), async |tx| record(tx, "m").await).await.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::InProgress { .. })), "{error}");
-        assert!((wait..Duration::from_secs(5)).contains(&start.elapsed()), "{:?}", start.elapsed());
+        assert_gives_up_after(wait, deliver(&world.pool, &claim("m").wait(wait), async |tx| record(tx, "m").await))
+            .await;
         assert_eq!(settings(&world.pool).await, before);
     }
     for polls in 1..10 {
@@ -61,19 +74,28 @@ async fn a_long_wait_outlasts_the_default() {
     assert_eq!(outcome.unwrap(), Outcome::Duplicate);
 }
 
-/// If their waits added up, the last deliveries would still be waiting when the holder commits.
+/// If the second had a wait of its own after the first has given up, it would see the holder commit.
 #[tokio::test]
 async fn duplicates_of_a_held_message_give_up_together() {
     let world = World::new().await;
     let holder = hold(&world, &["m"]).await;
+    let start = Instant::now();
+    let mut deliveries: FuturesUnordered<_> = (0..3).map(|_| world.deliver("m")).collect();
+    let mut results = vec![deliveries.next().await.unwrap()];
+    assert!(start.elapsed() >= Duration::from_millis(4900), "{:?}", start.elapsed());
+
     let commit_later = tokio::spawn(async {
-        sleep(Duration::from_secs(13)).await;
+        sleep(SLACK).await;
         holder.commit().await.unwrap();
     });
-    for result in join_all((0..3).map(|_| world.deliver("m"))).await {
-        assert_eq!(Disposition::of(&result.unwrap_err()), Disposition::Retry);
-    }
+    results.extend(deliveries.collect::<Vec<_>>().await);
     commit_later.abort();
+    for result in results {
+        let error = result.unwrap_err();
+        // Without a `wait` of its own, a delivery on SQLite passes on `SQLITE_BUSY`.
+        let is_busy = error.as_database_error().and_then(DatabaseError::code).is_some_and(|code| code == "5");
+        assert!(is_busy || matches!(Error::find(&error), Some(Error::InProgress { .. })), "{error}");
+    }
 }
 
 /// If each made an attempt of its own, the last would answer long after its `wait`.

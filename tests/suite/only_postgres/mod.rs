@@ -3,6 +3,8 @@
 mod citus;
 mod commit;
 mod deferred_in_batch;
+#[path = "../../docs/handlers/batches/frozen_clock.rs"]
+mod frozen_clock;
 mod pgbouncer;
 mod renamed_savepoints;
 mod server_log;

@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use idempotent_runtime::{Claim, deliver_batch, join};
 use sqlx::{Connection as _, Executor as _};
+use tokio::time::resume;
 
+use super::frozen_clock::FrozenClock;
 use crate::suite::batch::reasons_for_not_sharing;
 use crate::suite::harness::{Tx, World, record};
 use crate::suite::log;
@@ -25,6 +27,7 @@ async fn largest_group(
     body: impl AsyncFn(&mut Tx<'_>, usize) -> sqlx::Result<()>,
 ) -> usize {
     log::start();
+    let clock = FrozenClock::start();
     let mut groups = HashMap::new();
     for first in [0, size] {
         let claims = (first..first + size).map(|id| Claim::new("tests", id));
@@ -36,15 +39,14 @@ async fn largest_group(
             *groups.entry(result.unwrap().value().unwrap()).or_insert(0) += 1;
         }
     }
+    resume();
+    drop(clock);
     assert_eq!(world.effects().await, 2 * i64::try_from(size).unwrap());
     groups.into_values().max().unwrap()
 }
 
-/// A body that takes 100 ms makes groups smaller too, so on a slow server only the upper bound holds.
 fn assert_size(largest: usize, expected: RangeInclusive<usize>) {
-    let was_slow = reasons_for_not_sharing("100 ms") > 0;
-    let is_expected = expected.contains(&largest) || (was_slow && largest < *expected.start());
-    assert!(is_expected, "{largest} messages instead of {expected:?}\n{}", log::text());
+    assert!(expected.contains(&largest), "{largest} messages instead of {expected:?}\n{}", log::text());
 }
 
 #[tokio::test]
@@ -101,4 +103,5 @@ async fn a_message_that_needs_them_all_runs_alone() {
         record(tx, "m").await
     });
     assert_eq!(largest.await, 1);
+    assert_eq!(reasons_for_not_sharing("subtransactions"), 1, "{}", log::text());
 }

@@ -1,6 +1,6 @@
 //! A server may refuse what only a shared transaction asks of it. That is no outage.
 
-use idempotent_runtime::{Claim, deliver_batch};
+use idempotent_runtime::{Claim, Error, deliver_batch};
 use servers::Proxy;
 use sqlx::Pool;
 
@@ -42,6 +42,7 @@ async fn an_error_that_a_message_also_gets_alone_is_an_outage() {
     world.run("DROP TABLE processed_messages").await;
     log::start();
     let claims = (0..10).map(|index| Claim::new("tests", index));
-    deliver_batch(&world.pool, claims, async |tx, _| record(tx, "m").await).await.unwrap_err();
+    let error = deliver_batch(&world.pool, claims, async |tx, _| record(tx, "m").await).await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
     assert_eq!(reasons_for_not_sharing(""), 0, "{}", log::text());
 }

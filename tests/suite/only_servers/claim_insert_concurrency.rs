@@ -1,6 +1,6 @@
 //! `Claim::insert` with concurrent writers.
 
-use idempotent_runtime::Disposition;
+use idempotent_runtime::is_transient;
 
 use crate::suite::harness::{World, claim};
 
@@ -14,7 +14,7 @@ async fn insert_sees_a_claim_committed_after_its_snapshot() {
     let mut inserted = claim("m").insert(&mut tx).await;
     if let Err(error) = &inserted {
         // With `innodb_snapshot_isolation`, the default since MariaDB 11.6, a newer row is a conflict.
-        assert_eq!(Disposition::of(error), Disposition::Retry);
+        assert!(is_transient(error), "{error}");
         tx.rollback().await.unwrap();
         tx = world.pool.begin().await.unwrap();
         inserted = claim("m").insert(&mut tx).await;

@@ -10,7 +10,7 @@ use tokio::sync::Barrier;
 
 use crate::suite::batch::labels;
 use crate::suite::harness::{Tx, World, claim, record};
-use crate::suite::wait::hold;
+use crate::suite::wait::{assert_gives_up_after, hold};
 
 async fn world_with_accounts() -> World {
     let world = World::new().await;
@@ -57,9 +57,8 @@ async fn a_join_that_gives_up_waiting_leaves_the_transaction_usable() {
     let _holder = hold(&world, &["m"]).await;
     let mut tx = world.pool.begin().await.unwrap();
     record(&mut tx, "caller").await.unwrap();
-    let claim = claim("m").wait(Duration::from_millis(100));
-    let error = join(&mut tx, &claim, async |tx| record(tx, "m").await).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::InProgress { .. })), "{error}");
+    let wait = Duration::from_millis(100);
+    assert_gives_up_after(wait, join(&mut tx, &claim("m").wait(wait), async |tx| record(tx, "m").await)).await;
     tx.commit().await.unwrap();
     assert_eq!(world.effects().await, 1);
 }

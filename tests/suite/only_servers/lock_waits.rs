@@ -1,12 +1,13 @@
 //! Lock waits and deadlocks.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use idempotent_runtime::{Claim, Disposition, Error, Outcome, deliver, deliver_each, join};
+use idempotent_runtime::{Claim, Error, Outcome, deliver, deliver_each, join};
 use sqlx::{AssertSqlSafe, Executor as _};
 use tokio::sync::Barrier;
 
 use crate::suite::harness::{Tx, World, beginning_with, claim, deliver_to, record, settings};
+use crate::suite::wait::assert_gives_up_after;
 
 /// Covers both `deliver` and `Claim::insert`.
 #[tokio::test]
@@ -15,22 +16,15 @@ async fn claim_wait_times_out_and_restores_settings() {
     let mut holder = world.pool.begin().await.unwrap();
     assert!(claim("m").insert(&mut holder).await.unwrap());
 
-    let start = Instant::now();
-    let wait = async || {
+    let default_wait = Duration::from_secs(5);
+    let insert = async {
         let mut transaction = world.pool.begin().await.unwrap();
         let before = settings(&mut *transaction).await;
-        let error = claim("m").insert(&mut transaction).await.unwrap_err();
+        assert_gives_up_after(default_wait, claim("m").insert(&mut transaction)).await;
         transaction.rollback().await.unwrap();
         assert_eq!(settings(&world.pool).await, before);
-        error
     };
-    let (delivery, insert) = tokio::join!(world.deliver("m"), wait());
-    // The session's own lock timeout is one minute.
-    assert!((5..60).contains(&start.elapsed().as_secs()));
-    for error in [delivery.unwrap_err(), insert] {
-        assert!(matches!(Error::find(&error), Some(Error::InProgress { .. })), "{error}");
-        assert_eq!(Disposition::of(&error), Disposition::Retry);
-    }
+    tokio::join!(assert_gives_up_after(default_wait, world.deliver("m")), insert);
     holder.rollback().await.unwrap();
     assert!(world.deliver("m").await.unwrap().is_processed());
 }
@@ -39,18 +33,15 @@ async fn claim_wait_times_out_and_restores_settings() {
 async fn the_wait_for_an_entity_is_limited_and_the_limit_does_not_reach_the_handler() {
     let world = World::with(beginning_with(crate::SET_LIMIT)).await;
     let before = settings(&world.pool).await;
-    let version = |number: i64| Claim::in_sequence("tests", "ledger", number).unwrap().wait(Duration::from_millis(100));
+    let wait = Duration::from_millis(100);
+    let version = |number: i64| Claim::in_sequence("tests", "ledger", number).unwrap().wait(wait);
     let settings_of = async |tx: &mut Tx<'_>| Ok::<_, sqlx::Error>(settings(&mut **tx).await);
     let mut holder = world.pool.begin().await.unwrap();
     assert_eq!(join(&mut holder, &version(1), settings_of).await.unwrap(), Outcome::Processed(before.clone()));
 
     // A message that only has to be newer advances its position at once. A consecutive one locks it first.
     for claim in [version(2), version(2).consecutive_from(1)] {
-        let start = Instant::now();
-        let error = deliver(&world.pool, &claim, settings_of).await.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::InProgress { .. })), "{error}");
-        // The session's own lock timeout is one minute.
-        assert!(start.elapsed().as_secs() < 50);
+        assert_gives_up_after(wait, deliver(&world.pool, &claim, settings_of)).await;
     }
     holder.commit().await.unwrap();
     let outcome = deliver(&world.pool, &version(2).consecutive_from(1), settings_of).await.unwrap();

@@ -1,8 +1,9 @@
 //! Claim and effect stay atomic when the connection is lost.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
-use idempotent_runtime::Disposition;
+use idempotent_runtime::{Disposition, is_transient};
 use servers::{Cut, Proxy};
 use sqlx::pool::PoolOptions;
 use tokio::time::timeout;
@@ -21,7 +22,8 @@ async fn killed_connection_rolls_back() {
             let lost = record(tx, &key).await;
             if ignored { Ok(()) } else { lost }
         });
-        assert_eq!(Disposition::of(&result.await.unwrap_err()), Disposition::Retry);
+        let error = result.await.unwrap_err();
+        assert!(is_transient(&error), "{key}: {error}");
         world.assert_pool_is_healthy(&key).await;
         assert!(world.deliver(&key).await.unwrap().is_processed());
     }
@@ -81,7 +83,7 @@ async fn unresponsive_connection_times_out_after_a_minute() {
         tokio::time::resume();
     };
     let (result, ()) = tokio::join!(deliver_to(&pool, "m", async |tx| record(tx, "m").await), a_minute);
-    assert_eq!(Disposition::of(&result.unwrap_err()), Disposition::Retry);
+    assert!(matches!(&result, Err(sqlx::Error::Io(error)) if error.kind() == ErrorKind::TimedOut), "{result:?}");
     assert!(deliver_to(&pool, "m", async |tx| record(tx, "m").await).await.unwrap().is_processed());
 }
 

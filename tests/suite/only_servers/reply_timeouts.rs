@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use idempotent_runtime::{Claim, Disposition, deliver, deliver_each, replay};
+use idempotent_runtime::{Claim, deliver, deliver_each, is_transient, replay};
 use servers::{Cut, Proxy};
 use sqlx::pool::PoolOptions;
 use tokio::time::{advance, pause, resume, sleep, timeout};
@@ -10,7 +10,7 @@ use tokio::time::{advance, pause, resume, sleep, timeout};
 use crate::Db;
 use crate::suite::harness::{World, claim};
 
-/// Drops the first request that contains `text`, lets a minute pass, and expects a retryable error.
+/// Drops the first request that contains `text`, lets a minute pass, and expects the timeout.
 async fn assert_times_out<T>(text: &'static str, call: impl AsyncFnOnce(&sqlx::Pool<Db>) -> sqlx::Result<T>) {
     let world = World::new().await;
     world.deliver("old").await.unwrap();
@@ -27,7 +27,11 @@ async fn assert_times_out<T>(text: &'static str, call: impl AsyncFnOnce(&sqlx::P
     };
     let both = async { tokio::join!(call(&pool), skip_a_minute) };
     let (result, ()) = timeout(Duration::from_secs(80), both).await.expect(text);
-    assert_eq!(Disposition::of(&result.err().expect(text)), Disposition::Retry, "{text}");
+    let error = result.err().expect(text);
+    assert!(
+        is_transient(&error) && format!("{error:?}").contains("did not reply within a minute"),
+        "{text}: {error:?}"
+    );
 }
 
 #[tokio::test]

@@ -1,4 +1,6 @@
 //! Build script: writes the Rust blocks of each guide page to `$OUT_DIR/PAGE.rs`, which the `docs` tests include.
+//!
+//! The two sides of a page's `diff` blocks go to `PAGE.before.rs` and `PAGE.after.rs`.
 
 use std::path::PathBuf;
 use std::{env, fs, io};
@@ -17,8 +19,18 @@ fn main() -> io::Result<()> {
         if entry.path().extension().is_some_and(|extension| extension == "md") {
             let page = fs::read_to_string(entry.path())?;
             let code = markdown::code_blocks(&page, "rust").join("\n");
-            fs::write(output.join(entry.file_name()).with_extension("rs"), code)?;
+            let path = output.join(entry.file_name());
+            fs::write(path.with_extension("rs"), code)?;
+
+            let diff = markdown::code_blocks(&page, "diff").concat();
+            fs::write(path.with_extension("before.rs"), one_side(&diff, '-'))?;
+            fs::write(path.with_extension("after.rs"), one_side(&diff, '+'))?;
         }
     }
     Ok(())
+}
+
+/// Returns the unchanged lines of a diff, and those that start with `sign`.
+fn one_side(diff: &str, sign: char) -> String {
+    diff.split_inclusive('\n').filter_map(|line| line.strip_prefix([' ', sign])).collect()
 }

@@ -1,11 +1,68 @@
 //! Follows the adoption guide for a service that has its own idempotency table.
 
-use idempotent_runtime::{deliver, purge, replay};
+use idempotent_runtime::{deliver, purge, replay, testing};
 use servers::eventually;
+use sqlx::pool::PoolOptions;
 
 use crate::fixture::{Fixture, recipes};
 
 include_page!("moving");
+
+const MARK_PAID: &str = "INSERT INTO orders (id, status) VALUES ($1, 'paid') ON CONFLICT DO NOTHING";
+const INSERT_INVOICE: &str = "INSERT INTO invoices (order_id) VALUES ($1)";
+
+mod before {
+    use super::{Claim, Fixture, INSERT_INVOICE, MARK_PAID, PgPool, deliver, one_connection, testing};
+
+    struct Orders {
+        pool: PgPool,
+    }
+
+    include_page!("moving.before");
+
+    #[tokio::test]
+    async fn the_check_finds_helpers_that_still_use_the_pool() {
+        let db = Fixture::new().await;
+        let single = one_connection(&db).await;
+        for (pool, symptom) in [(&db.app, "rolled back changed the table"), (&single, "PoolTimedOut")] {
+            let orders = Orders { pool: pool.clone() };
+            let half_converted = async |number: u64| {
+                let id = &number.to_string();
+                deliver(pool, &Claim::new("shop.hurried", id)?, async |_| on_paid(pool, &orders, id).await).await
+            };
+            let error = testing::check(pool, half_converted).await.unwrap_err().to_string();
+            assert!(error.contains(symptom), "{error}");
+        }
+    }
+}
+
+mod after {
+    use sqlx::PgConnection;
+
+    use super::{Fixture, INSERT_INVOICE, MARK_PAID, PgTransaction, idempotent, one_connection, testing};
+
+    struct Orders;
+
+    include_page!("moving.after");
+
+    #[tokio::test]
+    async fn a_failure_leaves_nothing_and_the_check_passes() {
+        let db = Fixture::new().await;
+        db.execute("ALTER TABLE invoices ADD CHECK (order_id <> 'refused')").await;
+        let error = on_paid(&db.app, &Orders, "refused").await.unwrap_err();
+        assert!(error.as_database_error().unwrap().is_check_violation(), "{error}");
+        assert_eq!(db.count("orders").await, 0);
+
+        let pool = one_connection(&db).await;
+        testing::check(&pool, async |number| on_paid(&pool, &Orders, &number.to_string()).await).await.unwrap();
+        assert_eq!(db.count("invoices").await, db.count("processed_messages").await);
+    }
+}
+
+async fn one_connection(db: &Fixture) -> PgPool {
+    let options = PoolOptions::new().max_connections(1).acquire_timeout(Duration::from_secs(5));
+    options.connect(db.database.url()).await.unwrap()
+}
 
 /// Keys that escaping, trimming, case folding or truncation would confuse.
 fn awkward_keys() -> Vec<String> {

@@ -1,6 +1,6 @@
 //! Snapshot tests: `tests/expand/{name}.rs` must expand to `tests/expand/{name}.expanded.rs`.
 //!
-//! `UPDATE=1 cargo test -p idempotent-macros` regenerates the snapshots. Review the diff.
+//! `UPDATE_SNAPSHOTS=1 cargo test -p idempotent-macros` regenerates the snapshots. Review the diff.
 
 use std::path::Path;
 use std::{env, fs};
@@ -18,7 +18,7 @@ fn expansions_match_their_snapshots() {
         let source = fs::read_to_string(folder.join(format!("{name}.rs"))).expect(name);
         let expanded = expand(&source);
         let snapshot = folder.join(format!("{name}.expanded.rs"));
-        if env::var_os("UPDATE").is_some() {
+        if env::var_os("UPDATE_SNAPSHOTS").is_some() {
             fs::write(&snapshot, &expanded).expect(name);
         }
         assert_eq!(expanded, fs::read_to_string(snapshot).expect(name), "{name}");

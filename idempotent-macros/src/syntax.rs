@@ -2,6 +2,7 @@
 
 use proc_macro2::{Delimiter, Group, Ident, Span, TokenStream, TokenTree};
 use quote::ToTokens as _;
+use syn::ext::IdentExt as _;
 use syn::spanned::Spanned as _;
 use syn::visit_mut::{self, VisitMut};
 use syn::{
@@ -131,6 +132,22 @@ pub(crate) fn contains_ident(tokens: TokenStream, name: &str) -> bool {
         }
     }
     false
+}
+
+/// Returns whether `tokens` may use the variable `name`, also in a macro's input or a format string.
+pub(crate) fn mentions_variable(tokens: TokenStream, name: &Ident) -> bool {
+    let tokens = tokens.into_iter().collect::<Vec<_>>();
+    let name = name.unraw();
+    tokens.iter().enumerate().any(|(index, token)| match (&tokens[..index], token) {
+        (_, TokenTree::Group(group)) => mentions_variable(group.stream(), &name),
+        (_, TokenTree::Literal(literal)) => {
+            let text = literal.to_string();
+            text.contains(&format!("{{{name}")) || text.contains(&format!("{name}$"))
+        }
+        // A field with the same name.
+        ([.., other, dot], _) if is_punct(dot, '.') && !is_punct(other, '.') => false,
+        (_, token) => matches!(token, TokenTree::Ident(ident) if ident.unraw() == name),
+    })
 }
 
 pub(crate) fn is_punct(token: &TokenTree, char: char) -> bool {

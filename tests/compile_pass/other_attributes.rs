@@ -42,13 +42,13 @@ impl Ledger {
 #[cfg_attr(any(), nonsense)]
 #[cfg(true)]
 #[doc(alias = "other")]
-async fn built_in(mut tx: &mut SqliteTransaction<'_>, event: &Event, unused: u8) -> sqlx::Result<u64> {
+async fn built_in(mut _tx: &mut SqliteTransaction<'_>, event: &Event, unused: u8) -> sqlx::Result<u64> {
     Ok(event.id)
 }
 
 #[cfg_attr(all(), idempotent(key = "{event.id}"))]
 async fn conditional(tx: &mut SqliteTransaction<'_>, event: &Event) -> sqlx::Result<u64> {
-    #![allow(unused_variables)]
+    #![allow(unused_variables, deprecated)]
     Ok(event.id)
 }
 
@@ -56,6 +56,7 @@ async fn conditional(tx: &mut SqliteTransaction<'_>, event: &Event) -> sqlx::Res
 #[cfg(false)]
 async fn absent(tx: &mut Nowhere, event: &Nowhere) -> Nowhere {}
 
+#[expect(deprecated)]
 #[idempotent(key = "{id}")]
 async fn on_parameters(
     #[expect(unused_variables)] tx: &mut SqliteTransaction<'_>,

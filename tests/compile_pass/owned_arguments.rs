@@ -65,6 +65,18 @@ async fn other_field_is_moved(tx: &mut SqliteTransaction<'_>, job: Job) -> sqlx:
     query("SELECT ?").bind(job.payload).execute(&mut **tx).await.map(drop)
 }
 
+struct Order {
+    id: i64,
+    shop: Option<String>,
+    memo: String,
+    guard: Guard,
+}
+
+#[idempotent(key = "{order.id}", sender = "{order.shop.unwrap_or_default()}")]
+async fn template_moves_a_field(tx: &mut SqliteTransaction<'_>, order: Order) -> sqlx::Result<()> {
+    query("SELECT ?, ?").bind(order.guard.id).bind(&order.memo).execute(&mut **tx).await.map(drop)
+}
+
 #[idempotent(key = "{payload}")]
 async fn in_a_pattern(_tx: &mut SqliteTransaction<'_>, Job { payload, guard }: Job) -> sqlx::Result<String> {
     guard.uses.set(1);
@@ -116,12 +128,34 @@ async fn result_borrows_elsewhere<'a>(
     Ok((name, output.as_mut_str()))
 }
 
+#[idempotent(key = "{guard.id}")]
+async fn beside_a_borrowing_result<'a>(
+    _tx: &mut SqliteTransaction<'_>,
+    guard: Guard,
+    buffer: Buffer<'a>,
+) -> sqlx::Result<&'a str> {
+    guard.uses.set(1);
+    Ok(buffer.0.as_str())
+}
+
+#[idempotent(key = "{id}")]
+async fn beside_an_output<'a>(
+    _tx: &mut SqliteTransaction<'_>,
+    id: &'a str,
+    mut guard: (Guard, Buffer<'_>),
+    output: &mut Vec<&'a str>,
+) -> sqlx::Result<()> {
+    guard.0.id += 1;
+    output.push(id);
+    Ok(())
+}
+
 #[idempotent(key = "{id}")]
 async fn opaque_result(_tx: &mut SqliteTransaction<'_>, id: u8, buffer: Buffer<'_>) -> sqlx::Result<impl Debug> {
     Ok(buffer.0.as_str())
 }
 
-/// These only look as if they took a field, and the fields are not `Sync`.
+/// The fields are not `Sync`.
 #[idempotent(key = "{id}")]
 async fn borrows_fields<T: Copy>(
     tx: &mut SqliteTransaction<'_>,
@@ -172,13 +206,16 @@ async fn only_what_the_body_moves_is_dropped_before_the_commit() -> sqlx::Result
     changed(&pool, guard()).await?;
     formatted(&pool, 1, guard()).await?;
     guard().owned_receiver(&pool).await?;
-    other_field_is_moved(&pool, job()).await?;
+    template_moves_a_field(&pool, Order { id: 1, shop: Some("a".into()), memo: String::new(), guard: guard() }).await?;
+    beside_a_borrowing_result(&pool, guard(), Buffer(&mut String::new())).await?;
+    beside_an_output(&pool, "a", (guard(), Buffer(&mut String::new())), &mut Vec::new()).await?;
     in_a_pattern(&pool, job()).await?;
     owned_items(&pool, vec![guard()]).await?;
     result_borrows_elsewhere(&pool, guard(), "a", &mut String::new()).await?;
-    assert_eq!(take_events(), ["commit", "drop"].repeat(9));
+    assert_eq!(take_events(), ["commit", "drop"].repeat(11));
 
     moved(&pool, guard()).await?;
-    assert_eq!(take_events(), ["drop", "commit"]);
+    other_field_is_moved(&pool, job()).await?;
+    assert_eq!(take_events(), ["drop", "commit"].repeat(2));
     Ok(())
 }

@@ -7,6 +7,13 @@ async fn ship(
 ) -> Result<::idempotent_runtime::Outcome<()>, ShippingError> {
     let __pool = pool;
     let __claim = &::idempotent_runtime::__private::check_types(
+        ::idempotent_runtime::__private::Types {
+            implementor: ::core::option::Option::Some(
+                ::idempotent_runtime::__private::type_name::<Self>(),
+            ),
+            messages: &[::idempotent_runtime::__private::type_name_of_val(&order)],
+            has_compound_key: true,
+        },
         ::idempotent_runtime::__private::register!(
             ::idempotent_runtime::__private::Handler { consumer : "shop.ship", key :
             "{self.region}:{order.id}", sender : "", retention : 2592000, entity : "",
@@ -22,13 +29,6 @@ async fn ship(
                 &[],
                 &[],
             ),
-        ::idempotent_runtime::__private::Types {
-            implementor: ::core::option::Option::Some(
-                ::idempotent_runtime::__private::type_name::<Self>(),
-            ),
-            messages: &[::idempotent_runtime::__private::type_name_of_val(&order)],
-            has_compound_key: true,
-        },
     );
     let mut order = { order };
     return ::idempotent_runtime::__private::report_single(
@@ -61,6 +61,13 @@ async fn ship(
     order: Order,
 ) -> Result<::idempotent_runtime::Outcome<()>, ShippingError> {
     let __claim = &::idempotent_runtime::__private::check_types(
+        ::idempotent_runtime::__private::Types {
+            implementor: ::core::option::Option::Some(
+                ::idempotent_runtime::__private::type_name::<Self>(),
+            ),
+            messages: &[::idempotent_runtime::__private::type_name_of_val(&order)],
+            has_compound_key: true,
+        },
         ::idempotent_runtime::__private::register!(
             ::idempotent_runtime::__private::Handler { consumer : "shop.ship", key :
             "{self.region}:{order.id}", sender : "", retention : 2592000, entity : "",
@@ -76,13 +83,6 @@ async fn ship(
                 &[],
                 &[],
             ),
-        ::idempotent_runtime::__private::Types {
-            implementor: ::core::option::Option::Some(
-                ::idempotent_runtime::__private::type_name::<Self>(),
-            ),
-            messages: &[::idempotent_runtime::__private::type_name_of_val(&order)],
-            has_compound_key: true,
-        },
     );
     let mut order = { order };
     return ::idempotent_runtime::__private::report_single(

@@ -12,7 +12,7 @@ async fn grant_credit(
         struct __Warning<A>(A);
         impl __Warning<::idempotent_runtime::__private::Yes> {
             #[deprecated(
-                note = "`sender` has the fixed text `account` instead of its value, so messages that differ only in `account` are duplicates of each other, and only the first runs. Write `{account}`, with one pair of braces and no `$`. If this is intended, put `#[allow(deprecated)]` on the handler"
+                note = "`sender` has the fixed text `account` instead of its value, so messages that differ only in `account` are duplicates of each other, and only the first runs. Write `{account}`, with one pair of braces and no `$`. To keep the code as it is, put `#[allow(deprecated)]` on the handler"
             )]
             const fn parameter_without_braces(self) {}
         }
@@ -46,20 +46,21 @@ async fn grant_credit(
                             Fallback as _, Yes as __Yes, after as __after,
                             probe as __probe,
                         };
-                        let mut tx = db.begin().await?;
-                        {
-                            __probe(&tx).missing_commit();
-                        };
-                        sqlx::query("DELETE FROM carts").execute(&mut *tx).await?;
-                        __after(
+                        let mut tx = __after(
                                 {
-                                    let _ = __probe(&state.pool).query_on_pool();
+                                    if false {
+                                        let _ = __probe(&db).missing_commit();
+                                        ::core::unreachable!()
+                                    }
                                     __Yes
                                 },
-                                sqlx::query("INSERT INTO log VALUES ($1)")
-                                    .bind(account)
-                                    .execute(&state.pool),
+                                db.begin(),
                             )
+                            .await?;
+                        sqlx::query("DELETE FROM carts").execute(&mut *tx).await?;
+                        sqlx::query("INSERT INTO log VALUES ($1)")
+                            .bind(account)
+                            .execute(__probe(&state.pool).query_on_pool())
                             .await?;
                         Ok(())
                     }
@@ -81,7 +82,7 @@ async fn grant_credit(
         struct __Warning<A>(A);
         impl __Warning<::idempotent_runtime::__private::Yes> {
             #[deprecated(
-                note = "`sender` has the fixed text `account` instead of its value, so messages that differ only in `account` are duplicates of each other, and only the first runs. Write `{account}`, with one pair of braces and no `$`. If this is intended, put `#[allow(deprecated)]` on the handler"
+                note = "`sender` has the fixed text `account` instead of its value, so messages that differ only in `account` are duplicates of each other, and only the first runs. Write `{account}`, with one pair of braces and no `$`. To keep the code as it is, put `#[allow(deprecated)]` on the handler"
             )]
             const fn parameter_without_braces(self) {}
         }
@@ -115,20 +116,21 @@ async fn grant_credit(
                             Fallback as _, Yes as __Yes, after as __after,
                             probe as __probe,
                         };
-                        let mut tx = db.begin().await?;
-                        {
-                            __probe(&tx).missing_commit();
-                        };
-                        sqlx::query("DELETE FROM carts").execute(&mut *tx).await?;
-                        __after(
+                        let mut tx = __after(
                                 {
-                                    let _ = __probe(&state.pool).query_on_pool();
+                                    if false {
+                                        let _ = __probe(&db).missing_commit();
+                                        ::core::unreachable!()
+                                    }
                                     __Yes
                                 },
-                                sqlx::query("INSERT INTO log VALUES ($1)")
-                                    .bind(account)
-                                    .execute(&state.pool),
+                                db.begin(),
                             )
+                            .await?;
+                        sqlx::query("DELETE FROM carts").execute(&mut *tx).await?;
+                        sqlx::query("INSERT INTO log VALUES ($1)")
+                            .bind(account)
+                            .execute(__probe(&state.pool).query_on_pool())
                             .await?;
                         Ok(())
                     }

@@ -4,13 +4,16 @@
 //! closure takes only what the body moves, and borrows the rest. A shared borrow would need `Sync` for the future to be
 //! `Send`, so the closure first borrows each argument mutably, which needs only `Send`.
 
-use proc_macro2::{Delimiter, Ident, Spacing, Span, TokenStream, TokenTree};
+use proc_macro2::{Group, Ident, Span, TokenStream};
 use quote::{ToTokens as _, quote_spanned};
-use syn::ext::IdentExt as _;
 use syn::{FnArg, Pat, Signature, Token, Type};
 
 use super::closure;
-use crate::syntax::{contains_ident, is_mutable_reference, is_primitive, is_punct, is_shared_reference, last_segment};
+use super::signature::count_lifetime;
+use crate::parse::Step;
+use crate::syntax::{
+    contains_ident, is_mutable_reference, is_primitive, is_shared_reference, mentions_variable, referent,
+};
 use crate::validate::{Each, Handler, Options, Variable};
 
 /// The statements that a closure without `move` needs.
@@ -21,54 +24,46 @@ pub(super) struct Captures {
     pub(super) in_closure: TokenStream,
 }
 
-/// What the body does with a variable, as far as its tokens show.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Usage {
-    Unused,
-    /// It only moves or copies fields. Borrowing the whole would make the closure take the other fields too.
-    TakesFields,
-    Other,
-}
-
 /// Makes the owned parameters of `signature` mutable. Returns `None` if the closure should be `move`.
-pub(super) fn borrow_arguments(signature: &mut Signature, handler: &Handler, options: &Options) -> Option<Captures> {
-    let usage = |variable: &Variable| find_usage(handler.function.body.stream(), &variable.name, false);
-    let is_at_risk = |variable: &Variable| {
-        is_owned(variable) && (variable.declared_mut.is_some() || usage(variable) != Usage::Unused)
-    };
+pub(super) fn borrow_arguments(
+    signature: &mut Signature,
+    body: &Group,
+    handler: &Handler,
+    options: &Options,
+) -> Option<Captures> {
     // With `join`, the caller commits after the handler has returned.
-    if options.join || !handler.variables.iter().any(is_at_risk) || result_may_borrow(handler) {
+    if options.join || !handler.variables.iter().any(is_owned) {
         return None;
     }
 
-    let span = Span::mixed_site();
     let mut captures = Captures { in_closure: closure::bind_transaction(handler), ..Captures::default() };
     for variable in &handler.variables {
-        let Variable { name, conditions, .. } = variable;
-        let usage = usage(variable);
-        if let Some(each) = options.each.as_ref().filter(|each| each.items == *name) {
-            captures.filter_items(each, variable, usage, options);
-        } else if is_owned(variable) {
-            captures.borrow_owned(variable, usage, signature);
-        } else if variable.declared_mut.is_some() {
+        // Capturing an argument that the body does not use would hide the `unused_variables` warning.
+        let is_used = mentions_variable(body.stream(), &variable.name);
+        if let Some(each) = options.each.as_ref().filter(|each| each.items == variable.name) {
+            captures.filter_items(each, variable, is_used, options);
+        } else if variable.declared_mut.is_some() && (!is_owned(variable) || holds_references(variable)) {
             captures.in_closure.extend(closure::rebind(variable));
-        } else if is_mutable_reference(&variable.ty) && usage != Usage::Unused {
-            // A move that never runs makes the closure take the reference itself, so that a result can borrow from it.
-            let force_move = quote_spanned!(span=> if false { let _ = { #name }; ::core::unreachable!() });
-            captures.in_closure.extend(quote_spanned!(span=> #(#conditions)* { #force_move };));
+        } else if is_owned(variable) {
+            captures.before_closure.extend(closure::rebind(variable));
+            // What a template has moved a part of cannot be borrowed as a whole.
+            if is_used && !is_moved_by_template(variable, options) {
+                captures.borrow_mutably(variable, signature);
+                if may_lend(variable, handler) {
+                    captures.take(variable);
+                }
+            }
+        } else if is_used && is_mutable_reference(&variable.ty) {
+            captures.take(variable);
         }
     }
     Some(captures)
 }
 
 impl Captures {
-    fn borrow_owned(&mut self, variable: &Variable, usage: Usage, signature: &mut Signature) {
+    fn borrow_mutably(&mut self, variable: &Variable, signature: &mut Signature) {
         let span = Span::mixed_site();
         let (name, conditions) = (variable.name_in_body(), &variable.conditions);
-        self.before_closure.extend(closure::rebind(variable));
-        if usage == Usage::Unused {
-            return;
-        }
         if variable.declared_mut.is_none() {
             if variable.is_whole_parameter {
                 make_mutable(signature, name);
@@ -77,19 +72,20 @@ impl Captures {
                 self.before_closure.extend(quote_spanned!(span=> #(#conditions)* let mut #name = { #name };));
             }
         }
-        let borrow = quote_spanned!(span=> #(#conditions)* let _ = &mut #name;);
-        // In a generic type, a field that is only copied may lack `Sync`, or lie behind a `Deref`.
-        let is_plain = last_segment(&variable.ty).is_some_and(|segment| segment.arguments.is_empty());
-        if usage == Usage::TakesFields && is_plain {
-            self.in_closure.extend(before_edition_2021(&borrow, name.span()));
-        } else {
-            self.in_closure.extend(borrow);
-        }
+        self.in_closure.extend(quote_spanned!(span=> #(#conditions)* let _ = &mut #name;));
+    }
+
+    /// Makes the closure own the variable, with a move that never runs, so that a result can borrow through it.
+    fn take(&mut self, variable: &Variable) {
+        let (name, conditions) = (variable.name_in_body(), &variable.conditions);
+        self.in_closure.extend(quote_spanned! {Span::mixed_site()=>
+            #(#conditions)* { if false { let _ = { #name }; ::core::unreachable!() } };
+        });
     }
 
     /// Filters the `Vec` of `each` in place, so that it too stays outside the closure.
-    fn filter_items(&mut self, each: &Each, variable: &Variable, usage: Usage, options: &Options) {
-        if usage == Usage::Unused {
+    fn filter_items(&mut self, each: &Each, variable: &Variable, is_used: bool, options: &Options) {
+        if !is_used {
             self.in_closure.extend(closure::bind_items(each));
             self.in_closure.extend(closure::rebind(variable));
             return;
@@ -101,110 +97,66 @@ impl Captures {
     }
 }
 
-/// Keeps a statement only in the editions whose closures capture a whole variable when they use one of its fields.
-///
-/// A procedural macro cannot ask for the edition. But the `pat` fragment changed in the same one, and has matched
-/// alternatives since. A macro whose definition has the user's span follows the user's edition.
-fn before_edition_2021(statement: &TokenStream, user_span: Span) -> TokenStream {
-    let definition = quote_spanned! {user_span=>
-        macro_rules! __before_edition_2021 {
-            ($pattern:pat) => {};
-            (_ | _) => { #statement };
-        }
-    };
-    let call = quote_spanned!(user_span=> __before_edition_2021!(_ | _););
-    quote_spanned!(Span::mixed_site()=> { #definition #call };)
-}
-
 /// The type of a variable inside a pattern is unknown, so it counts as owned.
 fn is_owned(variable: &Variable) -> bool {
     let ty = &variable.ty;
-    if variable.is_whole_parameter {
-        !is_shared_reference(ty) && !is_mutable_reference(ty) && !is_primitive(ty)
-    } else {
-        // A unit struct in a pattern looks like a variable.
-        !variable.name.to_string().starts_with(char::is_uppercase)
-    }
+    let is_plain = is_shared_reference(ty) || is_mutable_reference(ty) || is_primitive(ty);
+    // A unit struct in a pattern looks like a variable.
+    let is_unit_struct = variable.name.to_string().starts_with(char::is_uppercase);
+    !(is_unit_struct || (variable.is_whole_parameter && is_plain))
 }
 
-/// The result can borrow through an owned argument such as `Buffer<'a>` only if the closure owns that argument.
-fn result_may_borrow(handler: &Handler) -> bool {
-    let has_lifetime = |ty: &Type| {
-        let text = ty.to_token_stream().to_string().replace(' ', "");
-        text.replace("&'static", "").replace("'static", "").contains(['&', '\''])
-    };
-    let may_lend = |variable: &Variable| {
-        is_owned(variable) && (has_lifetime(&variable.ty) || contains_ident(variable.ty.to_token_stream(), "Self"))
-    };
-    let may_borrow = |result: &Type| has_lifetime(result) || contains_ident(result.to_token_stream(), "impl");
-    handler.result.as_ref().is_some_and(may_borrow) && handler.variables.iter().any(may_lend)
+/// Matches `event` in `"{event.id.unwrap_or_default()}"`. Only a method's name can tell that it takes `self` by value.
+fn is_moved_by_template(variable: &Variable, options: &Options) -> bool {
+    options.fields_of(&variable.name).any(|field| {
+        let Some(Step::Call(method)) = field.first_operation() else { return false };
+        ["into", "unwrap", "ok", "flatten"].iter().any(|prefix| method.to_string().starts_with(prefix))
+    })
+}
+
+/// Matches types such as `Option<&str>` and `Vec<&str>`, in which the body may store a reference to its own variables.
+/// A guard has a lifetime argument instead.
+fn holds_references(variable: &Variable) -> bool {
+    let ty = text(&variable.ty);
+    variable.is_whole_parameter && ty.contains("<&") && !ty.contains("<'")
+}
+
+/// Returns whether the body may hand out a borrow through a mutable reference in `variable`, as in `Buffer<'a>`. Such a
+/// borrow can outlive the closure only if the closure owns the variable.
+fn may_lend(variable: &Variable, handler: &Handler) -> bool {
+    let ty = variable.ty.to_token_stream();
+    let result = handler.result.as_ref().map(text).unwrap_or_default();
+    let may_hold_borrow = text(&variable.ty).contains(['&', '\'']) || contains_ident(ty.clone(), "Self");
+    let result_may_borrow = result.contains(['&', '\'']) || contains_ident(handler.result.to_token_stream(), "impl");
+    let rebuilds_self = variable.name == "self" && result.replace("Self::", "").contains("Self");
+
+    let outputs = handler.variables.iter().filter(|other| is_mutable_reference(&other.ty));
+    let outputs = outputs.map(|output| referent(&output.ty).to_token_stream()).collect();
+    let mut lifetimes = handler.function.signature.generics.lifetimes().map(|parameter| &parameter.lifetime);
+    let may_be_stored = lifetimes.any(|name| count_lifetime(&ty, name) > 0 && count_lifetime(&outputs, name) > 0);
+
+    (may_hold_borrow && result_may_borrow) || rebuilds_self || may_be_stored
+}
+
+/// Returns a type without its spaces and its `'static` borrows.
+fn text(ty: &Type) -> String {
+    ty.to_token_stream().to_string().replace(' ', "").replace("&'static", "").replace("'static", "")
 }
 
 fn make_mutable(signature: &mut Signature, name: &Ident) {
     for input in &mut signature.inputs {
-        let mutability = match input {
-            FnArg::Receiver(receiver) if name == "self" => &mut receiver.mutability,
-            FnArg::Typed(parameter) => match &mut *parameter.pat {
-                Pat::Ident(pattern) if pattern.ident == *name => &mut pattern.mutability,
-                _ => continue,
-            },
-            FnArg::Receiver(_) => continue,
-        };
-        // With the macro's span, an edition that does not need the `mut` does not warn about it.
-        mutability.get_or_insert(Token![mut](Span::mixed_site().located_at(name.span())));
-    }
-}
-
-fn find_usage(tokens: TokenStream, name: &Ident, in_macro: bool) -> Usage {
-    let tokens = tokens.into_iter().collect::<Vec<_>>();
-    let usages = tokens.iter().enumerate().map(|(index, token)| match (&tokens[..index], token) {
-        ([.., TokenTree::Ident(_), bang], TokenTree::Group(group)) if is_punct(bang, '!') => {
-            find_usage(group.stream(), name, true)
+        match input {
+            // `#[instrument]` refers to `self` with the hygiene of the receiver's first token.
+            FnArg::Receiver(receiver) if name == "self" => receiver.mutability = Some(Token![mut](name.span())),
+            FnArg::Receiver(_) => {}
+            FnArg::Typed(parameter) => {
+                if let Pat::Ident(pattern) = &mut *parameter.pat
+                    && pattern.ident == *name
+                {
+                    // `#[cfg]` may select a parameter of this name that needs no `mut`. With this span, it gets no warning.
+                    pattern.mutability = Some(Token![mut](Span::call_site().located_at(name.span())));
+                }
+            }
         }
-        (_, TokenTree::Group(group)) => find_usage(group.stream(), name, in_macro),
-        (_, TokenTree::Literal(text)) if in_macro && is_in_format_string(&text.to_string(), name) => Usage::Other,
-        (_, TokenTree::Ident(ident)) if ident.unraw() != name.unraw() => Usage::Unused,
-        // A field with the same name.
-        ([.., other, dot], TokenTree::Ident(_)) if is_punct(dot, '.') && !is_punct(other, '.') => Usage::Unused,
-        // A macro such as `format!` borrows its arguments.
-        (before, TokenTree::Ident(_)) if !in_macro && takes_field(before, &tokens[index + 1..]) => Usage::TakesFields,
-        (_, TokenTree::Ident(_)) => Usage::Other,
-        _ => Usage::Unused,
-    });
-    usages.max().unwrap_or(Usage::Unused)
-}
-
-fn is_in_format_string(text: &str, name: &Ident) -> bool {
-    let name = name.unraw();
-    text.contains(&format!("{{{name}")) || text.contains(&format!("{name}$"))
-}
-
-/// Matches the tokens around `job` in `send(job.payload)` and `job.payload.into_bytes()`, but not in `&job.payload`.
-fn takes_field(before: &[TokenTree], mut after: &[TokenTree]) -> bool {
-    let is_loop = matches!(before.last(), Some(TokenTree::Ident(word)) if word == "in");
-    let starts_value = match before {
-        // The end of a comparison, which borrows.
-        [.., TokenTree::Punct(first), TokenTree::Punct(_)] if first.spacing() == Spacing::Joint => false,
-        [.., last] => is_loop || [',', ':', '='].into_iter().any(|char| is_punct(last, char)),
-        [] => true,
-    };
-    if !starts_value {
-        return false;
     }
-    let mut has_field = false;
-    while let [dot, member, rest @ ..] = after
-        && is_punct(dot, '.')
-    {
-        if matches!(rest.first(), Some(TokenTree::Group(group)) if group.delimiter() == Delimiter::Parenthesis) {
-            return has_field && member.to_string().starts_with("into");
-        }
-        has_field = true;
-        after = rest;
-    }
-    has_field
-        && match after.first() {
-            Some(TokenTree::Group(group)) => is_loop && group.delimiter() == Delimiter::Brace,
-            Some(next) => is_punct(next, ',') || is_punct(next, ';'),
-            None => true,
-        }
 }

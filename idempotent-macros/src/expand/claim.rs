@@ -19,19 +19,19 @@ pub(super) fn expression(handler: &Handler, options: &Options, registration: Reg
     let span = Span::mixed_site();
     let runtime = &options.runtime;
     let description = description(handler, options, registration);
-    let key = fields(options.key.as_ref()).map(|field| field::identifying_reference(field, runtime));
-    let sender = fields(options.sender.as_ref()).map(|field| field::reference(field, runtime));
-    let entity = fields(options.entity()).map(|field| field::identifying_reference(field, runtime));
-    let fingerprint = fields(options.fingerprint.as_ref()).map(|field| field::reference(field, runtime));
+    let key = fields(options.key.as_ref()).map(|field| field::identifying_reference(field, options));
+    let sender = fields(options.sender.as_ref()).map(|field| field::reference(field, options));
+    let entity = fields(options.entity()).map(|field| field::identifying_reference(field, options));
+    let fingerprint = fields(options.fingerprint.as_ref()).map(|field| field::reference(field, options));
     let mut claim = quote_spanned! {span=>
         #description.claim(&[#(#key),*], &[#(#sender),*], &[#(#entity),*], &[#(#fingerprint),*])
     };
     if let Some(occurred_at) = &options.occurred_at {
-        let occurred_at = field::reference(occurred_at, runtime);
+        let occurred_at = field::reference(occurred_at, options);
         claim.extend(quote_spanned!(span=> .occurred_at(#occurred_at)));
     }
     if let Some(sequence) = &options.sequence {
-        let number = field::reference(&sequence.number, runtime);
+        let number = field::reference(&sequence.number, options);
         claim.extend(if let Some(first) = sequence.consecutive_from {
             quote_spanned!(span=> .number(#runtime::__private::countable(#number)).consecutive_from(#first))
         } else {

@@ -5,37 +5,38 @@ use quote::{ToTokens as _, quote_spanned};
 
 use crate::parse::{Field, Step};
 use crate::runtime::Runtime;
+use crate::validate::Options;
 
 /// Returns a reference to the field's value, or to an `Option` of it if the field has an index.
-pub(super) fn reference(field: &Field, runtime: &Runtime) -> TokenStream {
-    Access::new(field, &field.steps, runtime).into_reference()
+pub(super) fn reference(field: &Field, options: &Options) -> TokenStream {
+    Access::new(field, &field.steps, options).into_reference()
 }
 
 /// Like [`reference()`], for a field that identifies a message or an entity. On a JSON value, `.to_string()` would give
 /// every message without an id the text `null`, so the runtime checks its result.
-pub(super) fn identifying_reference(field: &Field, runtime: &Runtime) -> TokenStream {
+pub(super) fn identifying_reference(field: &Field, options: &Options) -> TokenStream {
     match field.steps.split_last() {
         Some((Step::Call(method), steps)) if method == "to_string" => {
-            let mut access = Access::new(field, steps, runtime);
-            let receiver = access.value;
+            let mut access = Access::new(field, steps, options);
+            let (runtime, receiver) = (&options.runtime, access.value);
             access.value = quote_spanned! {Span::mixed_site().located_at(field.span)=>
                 #runtime::__private::unless_missing_json(&#receiver, |__value| (*__value).#method())
             };
             access.is_member = false;
             access.into_reference()
         }
-        _ => reference(field, runtime),
+        _ => reference(field, options),
     }
 }
 
-/// Counts the leading `.field` steps that can be read through a shared reference. A method that follows them might take
-/// its receiver by value.
-fn explained_members(steps: &[Step]) -> usize {
-    let members = steps.iter().take_while(|step| matches!(step, Step::Member(_))).count();
-    match steps.get(members) {
-        Some(step @ Step::Call(_)) if !step.is_conversion() => 0,
-        _ => members,
+/// Counts the leading `.field` steps that can be read through a shared reference to the whole variable. There are none
+/// if any of its fields has a method that might take its receiver by value.
+fn explained_members(field: &Field, options: &Options) -> usize {
+    let mut operations = options.fields_of(&field.root).filter_map(Field::first_operation);
+    if operations.any(|step| matches!(step, Step::Call(_)) && !step.is_conversion()) {
+        return 0;
     }
+    field.steps.iter().take_while(|step| matches!(step, Step::Member(_))).count()
 }
 
 /// A field expression under construction.
@@ -53,12 +54,12 @@ struct Access {
 }
 
 impl Access {
-    fn new(field: &Field, steps: &[Step], runtime: &Runtime) -> Self {
+    fn new(field: &Field, steps: &[Step], options: &Options) -> Self {
         let mut access = Self { lookup: None, value: field.root.to_token_stream(), is_member: false, span: field.span };
-        let explained = explained_members(steps);
+        let explained = explained_members(field, options);
         for (index, step) in steps.iter().enumerate() {
             if index < explained {
-                access.explain_missing_field(index > 0, runtime);
+                access.explain_missing_field(index > 0, &options.runtime);
             }
             access.push(step);
         }

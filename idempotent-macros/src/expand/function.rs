@@ -27,7 +27,7 @@ pub(super) fn expand(mut function: Function, handler: &Handler, options: &Option
     }
     let (inner_attributes, body) = function.split_body();
     let bind_claim = closure::bind_claim(handler);
-    let captures = captures::borrow_arguments(&mut function.signature, handler, options);
+    let captures = captures::borrow_arguments(&mut function.signature, &body, handler, options);
     let closure = match &captures {
         Some(captures) => async_closure(None, &closure::wrap_body(handler, &captures.in_closure, &body)),
         None => move_closure(options, &closure::wrap_body(handler, &closure::bindings(handler, options), &body)),

@@ -106,7 +106,7 @@ pub(super) fn remove_unused_lifetimes(signature: &mut Signature, handler: &Handl
     }
 }
 
-fn count_lifetime(tokens: &TokenStream, lifetime: &Lifetime) -> usize {
+pub(super) fn count_lifetime(tokens: &TokenStream, lifetime: &Lifetime) -> usize {
     let name = lifetime.to_string();
     let is_separator = |char: char| !char.is_alphanumeric() && char != '_' && char != '\'';
     tokens.to_string().split(is_separator).filter(|word| *word == name).count()

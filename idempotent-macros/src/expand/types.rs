@@ -37,12 +37,13 @@ pub(super) fn check(claim: TokenStream, handler: &Handler, options: &Options) ->
         quote_spanned!(span=> None)
     };
     let has_compound_key = options.key.iter().chain(options.entity()).any(|template| template.fields.len() > 1);
+    // The types come first, because a template may move its variable.
     quote_spanned! {span=>
-        #runtime::__private::check_types(#claim, #runtime::__private::Types {
+        #runtime::__private::check_types(#runtime::__private::Types {
             implementor: ::core::option::Option::#implementor,
             messages: &[#(#runtime::__private::type_name_of_val(&#messages)),*],
             has_compound_key: #has_compound_key,
-        })
+        }, #claim)
     }
 }
 

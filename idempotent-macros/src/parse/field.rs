@@ -46,6 +46,11 @@ impl Field {
         self.root == other.root && self.selecting_steps() == other.selecting_steps()
     }
 
+    /// Returns the first step that is not a `.field`.
+    pub(crate) fn first_operation(&self) -> Option<&Step> {
+        self.steps.iter().find(|step| !matches!(step, Step::Member(_)))
+    }
+
     /// Returns the names and indexes of the steps that are not mere conversions.
     fn selecting_steps(&self) -> Vec<String> {
         let name = |step: &Step| match step {

@@ -100,6 +100,14 @@ impl Options {
         self.sequence.as_ref().map(|sequence| &sequence.entity)
     }
 
+    /// Returns the fields that the claim reads from `variable`.
+    pub(crate) fn fields_of(&self, variable: &Ident) -> impl Iterator<Item = &Field> {
+        let templates = self.key.iter().chain(&self.sender).chain(self.entity()).chain(&self.fingerprint);
+        let number = self.sequence.as_ref().map(|sequence| &sequence.number);
+        let fields = templates.flat_map(|template| &template.fields).chain(&self.occurred_at).chain(number);
+        fields.filter(move |field| field.root == *variable)
+    }
+
     /// Rejects options that would make every item after the first look like a redelivery.
     fn check_item_is_used(&self, item: &Ident, arguments: &Arguments, errors: &mut Errors) {
         if self.key.as_ref().is_some_and(|key| !key.uses(item)) {

@@ -1,10 +1,11 @@
 //! The rule that a transaction which the body begins must be committed: `let mut tx = db.begin().await?;`.
 
-use proc_macro2::{Delimiter, Ident, Span, TokenStream, TokenTree};
-use quote::{ToTokens as _, quote_spanned};
+use proc_macro2::{Delimiter, Ident, TokenStream, TokenTree};
+use quote::ToTokens as _;
 use syn::{Expr, Local, Pat, Stmt};
 
-use super::pool::PoolUse;
+use super::pool::{PoolUse, called_name};
+use super::probe::Probes;
 use crate::syntax::{contains_ident, is_cfg, is_punct};
 
 /// What the statements after a `let` do with its transaction, from the least to the most decisive.
@@ -16,29 +17,31 @@ enum Fate {
     Ended,
 }
 
-/// Returns a probe to put after `local`, if that may begin a transaction which `rest` uses and never ends.
-pub(super) fn missing_commit(local: &Local, rest: &[Stmt]) -> Option<Stmt> {
-    let begin = find_begin(&local.init.as_ref()?.expr)?;
-    let name = variable(&local.pat)?;
+/// Probes the receiver of `begin`, if `local` may begin a transaction that `rest` uses and never ends. The type of the
+/// variable itself may not be known yet.
+pub(super) fn missing_commit(local: &mut Local, rest: &[Stmt], probes: &mut Probes) {
+    let Some(call) = local.init.as_mut().and_then(|init| awaited_call(&mut init.expr)) else { return };
+    if let Some(begin) = called_name(call).filter(|name| *name == "begin" || *name == "begin_with")
+        && variable(&local.pat).is_some_and(|name| fate_in(rest, name) == Fate::Borrowed)
+    {
+        let rule = Ident::new("missing_commit", begin.span());
+        probes.awaited_call(call, None, &rule);
+    }
+}
 
+fn fate_in(statements: &[Stmt], name: &Ident) -> Fate {
     let mut fate = Fate::Unused;
-    for statement in rest {
+    for statement in statements {
         if let Stmt::Local(next) = statement
             && variable(&next.pat) == Some(name)
             && !next.attrs.iter().any(is_cfg)
         {
             let initializer = next.init.as_ref().map(|init| init.expr.to_token_stream()).unwrap_or_default();
-            fate = fate.max(find_fate(initializer, name, Branch::Main));
-            break;
+            return fate.max(find_fate(initializer, name, Branch::Main));
         }
         fate = fate.max(find_fate(statement.to_token_stream(), name, Branch::Main));
     }
-
-    // The probe is a statement of its own, so an `#[allow]` on the `let` would not reach it.
-    let attributes = local.attrs.iter().filter(|attribute| is_cfg(attribute) || attribute.path().is_ident("allow"));
-    let method = Ident::new("missing_commit", begin.span());
-    let probe = quote_spanned!(Span::mixed_site()=> #(#attributes)* { __probe(&#name).#method(); });
-    (fate == Fate::Borrowed).then(|| Stmt::Expr(Expr::Verbatim(probe), Some(syn::token::Semi::default())))
+    fate
 }
 
 fn variable(pattern: &Pat) -> Option<&Ident> {
@@ -51,24 +54,14 @@ fn variable(pattern: &Pat) -> Option<&Ident> {
     }
 }
 
-/// Returns the `begin` of `db.begin().await?`, however its error is handled.
-fn find_begin(expression: &Expr) -> Option<&Ident> {
+/// Returns the `db.begin()` of `db.begin().await?`, however its error is handled.
+fn awaited_call(expression: &mut Expr) -> Option<&mut Expr> {
     match expression {
-        Expr::Try(inner) => find_begin(&inner.expr),
-        Expr::Paren(inner) => find_begin(&inner.expr),
-        Expr::Match(inner) => find_begin(&inner.expr),
-        Expr::MethodCall(call) if handles_error(&call.method) => find_begin(&call.receiver),
-        Expr::Await(future) => {
-            let function = match &*future.base {
-                Expr::MethodCall(call) => &call.method,
-                Expr::Call(call) => {
-                    let Expr::Path(function) = &*call.func else { return None };
-                    &function.path.segments.last()?.ident
-                }
-                _ => return None,
-            };
-            (function == "begin" || function == "begin_with").then_some(function)
-        }
+        Expr::Try(inner) => awaited_call(&mut inner.expr),
+        Expr::Paren(inner) => awaited_call(&mut inner.expr),
+        Expr::Match(inner) => awaited_call(&mut inner.expr),
+        Expr::MethodCall(call) if handles_error(&call.method) => awaited_call(&mut call.receiver),
+        Expr::Await(future) => Some(&mut future.base),
         _ => None,
     }
 }
@@ -109,8 +102,7 @@ fn fate_of_use(before: &[TokenTree], after: &[TokenTree], branch: Branch) -> Fat
         // A field with the same name.
         ([.., dot], _) if is_punct(dot, '.') => Fate::Unused,
         (_, [dot, TokenTree::Ident(method), ..]) if is_punct(dot, '.') => {
-            let method = method.to_string();
-            let borrows = PoolUse::of(&method).is_some() || method == "as_mut" || method == "deref_mut";
+            let borrows = PoolUse::of(method).is_some() || method == "as_mut" || method == "deref_mut";
             if borrows || (method == "rollback" && branch == Branch::Conditional) {
                 Fate::Borrowed
             } else {

@@ -1,20 +1,21 @@
-//! The rules about the attribute's options, one function for each.
+//! The rules about the attribute's options and the handler's parameters, one function for each.
 
 use proc_macro2::{TokenStream, TokenTree};
 use syn::ext::IdentExt as _;
 
 use super::warning::{Condition, Warning};
 use crate::parse::{Field, Step, Template};
-use crate::syntax::{is_primitive, is_punct, referent};
+use crate::syntax::{is_primitive, is_punct, mentions_variable, referent};
 use crate::validate::{Handler, Options, Variable};
 
-/// Returns statements for the start of the handler, which warn about its options.
+/// Returns statements for the start of the handler, which warn about its options and parameters.
 pub(crate) fn check_options(handler: &Handler, options: &Options) -> TokenStream {
     let mut warnings = parameter_without_braces(handler, options);
     warnings.extend(key_without_version(options));
     warnings.extend(list_beside_each(handler, options));
     warnings.extend(fingerprint_of_the_key(options));
     warnings.extend(default_in_key(options));
+    warnings.extend(unused_transaction(handler));
     warnings.into_iter().map(|warning| warning.into_statement(&options.runtime)).collect()
 }
 
@@ -160,14 +161,30 @@ fn default_in_key(options: &Options) -> Vec<Warning<'static>> {
     let warn = |field: &Field| {
         let message = format!(
             "`{}` is the same for every message that lacks the value, so unrelated messages can be skipped as \
-             duplicates of each other. Remove `.unwrap_or_default()`: a template accepts an `Option`, and such a \
-             message then fails with `Error::MissingKey`",
+             duplicates of each other. If every valid message has the value, remove `.unwrap_or_default()`: a template \
+             accepts an `Option`, and a message without it then fails with `Error::MissingKey`. If the value is \
+             optional by design, and the other fields tell such messages apart, the default is right",
             field.source
         );
         Warning { rule: "default_in_key", span: field.span, message, condition: Condition::Always }
     };
     let templates = [options.key.as_ref(), options.entity()];
     fields(&templates).filter(|field| field.steps.iter().any(is_default)).map(warn).collect()
+}
+
+/// `tx` beside `save(&state.pool)`: the body never uses the transaction, so whatever it writes goes elsewhere.
+fn unused_transaction(handler: &Handler) -> Option<Warning<'static>> {
+    let name = handler.transaction.as_ref()?.name()?;
+    if name.to_string().starts_with('_') || mentions_variable(handler.function.body.stream(), name) {
+        return None;
+    }
+    let message = format!(
+        "the body never uses `{name}`, so nothing that the handler writes is protected: a write stays when the handler \
+         fails, and a retry repeats it. Run the queries on `{name}`, and pass it to every helper that writes, in place \
+         of a pool. Name it `_{}` only if the handler writes nothing to this database",
+        name.unraw()
+    );
+    Some(Warning { rule: "unused_transaction", span: name.span(), message, condition: Condition::Always })
 }
 
 fn fields<'t>(templates: &[Option<&'t Template>]) -> impl Iterator<Item = &'t Field> {

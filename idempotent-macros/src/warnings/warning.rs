@@ -37,10 +37,10 @@ impl Warning<'_> {
             }
             Condition::IsList(Variable { name, conditions, .. }) => {
                 let probe = quote_spanned!(span=> #private::probe(&#name));
-                (&conditions[..], quote_spanned!(span=> #probe.is_list().and(#probe.is_not_bytes())))
+                (&conditions[..], quote_spanned!(span=> #probe.is_list_and(#probe.is_not_bytes())))
             }
         };
-        let note = format!("{}. If this is intended, put `#[allow(deprecated)]` on the handler", self.message);
+        let note = format!("{}. To keep the code as it is, put `#[allow(deprecated)]` on the handler", self.message);
         let method = Ident::new(self.rule, span);
         let called = Ident::new(self.rule, self.span);
         quote_spanned! {span=>

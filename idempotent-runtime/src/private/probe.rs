@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::marker::PhantomData;
 use std::ops::Deref;
 
-use sqlx::{Database, Pool, Transaction};
+use sqlx::{Connection, Database, Pool};
 
 use crate::key::KeyPart;
 
@@ -50,13 +50,15 @@ impl<T: LeadsTo<AnyPool, Route>, Route> Probe<T, Route> {
     }
 }
 
-impl<T: LeadsTo<AnyTransaction, Route>, Route> Probe<T, Route> {
-    /// Warns.
+impl<T: LeadsTo<AnyDatabase, Route>, Route> Probe<T, Route> {
+    /// Returns the value, and warns.
     #[deprecated(note = "this transaction is never committed, so its writes are rolled back while the message is \
                          recorded as processed, and a redelivery is skipped. Remove the `begin()` and use the \
                          transaction parameter, which the library commits, or call `commit()` on this one. If the \
                          rollback is intended, call `rollback()`, or put `#[allow(deprecated)]` on the handler")]
-    pub fn missing_commit(self) {}
+    pub fn missing_commit(self) -> T {
+        self.0
+    }
 }
 
 impl<T: KeyPart> Probe<T, Direct> {
@@ -67,9 +69,9 @@ impl<T: KeyPart> Probe<T, Direct> {
 }
 
 impl<T: LeadsTo<AnyList, Route>, Route> Probe<T, Route> {
-    /// The value is a `Vec`, a slice, an array or the like.
-    pub fn is_list(self) -> Yes {
-        Yes
+    /// The value is a `Vec`, a slice, an array or the like, so `answer` decides.
+    pub fn is_list_and<A>(self, answer: A) -> A {
+        answer
     }
 }
 
@@ -91,8 +93,10 @@ pub trait Fallback<T>: Sized {
         self.query_on_pool()
     }
 
-    /// Does nothing.
-    fn missing_commit(self) {}
+    /// Returns the value.
+    fn missing_commit(self) -> T {
+        self.query_on_pool()
+    }
 
     /// The value cannot fill a placeholder.
     fn is_key_part(self) -> No {
@@ -100,7 +104,7 @@ pub trait Fallback<T>: Sized {
     }
 
     /// The value is not a list.
-    fn is_list(self) -> No {
+    fn is_list_and<A>(self, _answer: A) -> No {
         No
     }
 
@@ -122,21 +126,6 @@ pub struct Yes;
 /// The opposite of [`Yes`].
 pub struct No;
 
-impl Yes {
-    /// Returns `other`.
-    pub fn and<A>(self, other: A) -> A {
-        other
-    }
-}
-
-impl No {
-    /// Returns `No`.
-    #[must_use]
-    pub fn and<A>(self, _other: A) -> Self {
-        self
-    }
-}
-
 /// Implemented by the types of one `Kind`, and by whatever dereferences to them, such as `&Arc<PgPool>`.
 ///
 /// `Route` lists the steps from `Self` to that type. Without it, the implementations would overlap.
@@ -146,23 +135,25 @@ pub trait LeadsTo<Kind, Route> {}
 pub struct Direct;
 /// A route that starts with `Deref`.
 pub struct Behind<Route>(Route);
-/// A route that starts inside an `Option`.
+/// A route that starts inside an `Option`, a raw pointer or a pool.
 pub struct Inside<Route>(Route);
 
 /// The kind of sqlx's pools.
 pub struct AnyPool;
-/// The kind of sqlx's transactions.
-pub struct AnyTransaction;
+/// The kind of sqlx's pools and connections, which can begin a transaction.
+pub struct AnyDatabase;
 /// The kind of collections whose items have positions.
 pub struct AnyList;
 /// The kind of byte strings.
 pub struct AnyBytes;
 
 impl<T: Deref<Target: LeadsTo<Kind, Route>> + ?Sized, Kind, Route> LeadsTo<Kind, Behind<Route>> for T {}
+impl<T: LeadsTo<Kind, Route> + ?Sized, Kind, Route> LeadsTo<Kind, Inside<Route>> for *const T {}
 
 impl<DB: Database> LeadsTo<AnyPool, Direct> for Pool<DB> {}
 
-impl<DB: Database> LeadsTo<AnyTransaction, Direct> for Transaction<'_, DB> {}
+impl<C: Connection> LeadsTo<AnyDatabase, Direct> for C {}
+impl<DB: Database> LeadsTo<AnyDatabase, Inside<Direct>> for Pool<DB> {}
 
 impl<T> LeadsTo<AnyList, Direct> for [T] {}
 impl<T, const N: usize> LeadsTo<AnyList, Direct> for [T; N] {}

@@ -38,7 +38,7 @@ struct History {
 
 /// Returns `claim`, after logging a warning if it is the first to show that its consumer mixes up two types.
 #[must_use]
-pub fn check_types(claim: Claim, types: Types<'_>) -> Claim {
+pub fn check_types(types: Types<'_>, claim: Claim) -> Claim {
     static HISTORIES: Mutex<BTreeMap<&str, History>> = Mutex::new(BTreeMap::new());
 
     let scope = scope(&claim, types);

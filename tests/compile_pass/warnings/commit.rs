@@ -27,6 +27,8 @@ macro_rules! handlers {
         #[allow(unused_variables)]
         #[idempotent(key = "{id}")]
         async fn $name($db: &mut SqliteTransaction<'_>, id: u8) -> anyhow::Result<()> {
+            // An unused transaction has its own warning.
+            let _ = &$db;
             $($body)*;
             Ok(())
         }
@@ -42,6 +44,7 @@ handlers! {
     with_context { let mut tx = db.begin().await.context("begin")?; write(tx.as_mut()).await? }
     by_path { let mut tx: SqliteTransaction<'_> = Connection::begin(&mut **db).await?; write(&mut tx).await? }
     let_else { let Ok(mut tx) = db.begin().await else { anyhow::bail!("begin") }; write(&mut tx).await? }
+    through_a_method { let mut tx = db.as_mut().begin().await?; write(&mut tx).await? }
     in_loop { for _ in 0..2 { let mut tx = db.begin().await?; write(&mut tx).await?; } }
     rolls_back_on_failure {
         let mut tx = db.begin().await?;

@@ -7,3 +7,4 @@ mod options;
 mod pool;
 mod quiet_bodies;
 mod silenced;
+mod transaction;

@@ -1,6 +1,7 @@
 //! Bodies that use a pool.
 
 use std::sync::{Arc, LazyLock, OnceLock};
+use std::time::Duration;
 
 use idempotent_runtime::idempotent;
 use sqlx::{Executor, QueryBuilder, SqlitePool, SqliteTransaction, query};
@@ -12,16 +13,11 @@ struct Service {
     pool: SqlitePool,
     shared: Arc<SqlitePool>,
     replicas: Vec<SqlitePool>,
+    spare: Option<SqlitePool>,
 }
 
 fn insert() -> sqlx::query::Query<'static, sqlx::Sqlite, sqlx::sqlite::SqliteArguments> {
     query("")
-}
-
-macro_rules! timed {
-    ($work:expr) => {
-        $work
-    };
 }
 
 /// Defines a handler that must warn for each body. The names of the parameters come first.
@@ -31,6 +27,8 @@ macro_rules! handlers {
         #[allow(unused_variables)]
         #[idempotent(key = "{id}")]
         async fn $name(&$this, $tx: &mut SqliteTransaction<'_>, $pool: &SqlitePool, id: u8) -> sqlx::Result<()> {
+            // An unused transaction would fulfil the expectation.
+            let _ = &$tx;
             $($body)*;
             Ok(())
         }
@@ -50,16 +48,18 @@ impl Service {
         all_rows { sqlx::query_as::<_, (u8,)>("").fetch_all(&*self.shared).await? }
         optional_row { sqlx::query_scalar::<_, u8>("").fetch_optional(self.shared.as_ref()).await? }
         stream { drop(sqlx::raw_sql("").fetch(self.pool())) }
-        temporary { query("").execute(&self.pool.clone()).await? }
+        temporary { sqlx::query("").execute(&self.pool.clone()).await? }
         in_static { insert().execute(&*POOL).await? }
-        in_once_lock { query("").execute(LATER.get().unwrap()).await? }
-        indexed { insert().execute(&self.replicas[0]).await? }
+        in_once_lock { sqlx::query("").execute(LATER.get().unwrap()).await? }
+        indexed { sqlx::query("").execute(&self.replicas[0]).await? }
         alias { let db = self.pool.clone(); insert().execute(&db).await? }
         destructured { let Self { pool: db, .. } = self; insert().execute(db).await? }
-        from_getter { let db = self.pool(); let insert = query(""); insert.execute(db).await? }
-        in_loop { for replica in self.replicas.iter() { query("").execute(replica).await?; } }
-        built { let mut builder = QueryBuilder::new(""); builder.build().execute(self.pool()).await? }
-        shadows_the_transaction { let tx = pool; query("").execute(tx).await? }
+        from_getter { let db = self.pool(); sqlx::query("").execute(db).await? }
+        in_loop { for replica in self.replicas.iter() { sqlx::query("").execute(replica).await?; } }
+        built { let mut builder = QueryBuilder::new(""); builder.build().execute(&self.pool).await? }
+        matched { if let Some(db) = &self.spare { insert().execute(db).await?; } }
+        not_awaited { tokio::time::timeout(Duration::MAX, sqlx::query("").execute(pool)).await.unwrap()? }
+        in_closure { (|db| async move { sqlx::query("").execute(&db).await })(pool.clone()).await? }
         in_task { let db = pool.clone(); tokio::spawn(async move { query("").execute(&db).await }) }
 
         receiver { pool.execute("").await? }
@@ -70,11 +70,6 @@ impl Service {
         begins_on_static { POOL.try_begin().await? }
         begins_by_path { SqlitePool::begin(pool).await? }
         acquires { query("").execute(&mut *self.shared.acquire().await?).await? }
-
-        in_join { tokio::try_join!(insert().execute(&mut **tx), insert().execute(pool))? }
-        in_select { tokio::select! { biased; done = insert().execute(pool) => drop(done), else => {} } }
-        in_assert { assert!(query("").execute(pool).await.is_ok()) }
-        in_own_macro { timed!(query("").execute(&self.pool).await)? }
     }
 }
 

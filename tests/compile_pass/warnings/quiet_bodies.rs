@@ -98,6 +98,15 @@ async fn absent(_tx: &mut SqliteTransaction<'_>, pool: &SqlitePool, id: u8) -> s
     }
 }
 
+/// Each future outlives the closure's parameter, so it must capture only what that points to.
+#[idempotent(key = "{id}")]
+async fn captured(_tx: &mut SqliteTransaction<'_>, id: u8, clients: &[Client]) -> sqlx::Result<()> {
+    for call in clients.iter().map(|client| async { client.execute("a").await }) {
+        call.await;
+    }
+    Ok(())
+}
+
 /// A pool that is only passed on, or used by an item that the handler does not run.
 #[idempotent(key = "{id}")]
 async fn passed_on(_tx: &mut SqliteTransaction<'_>, pool: &SqlitePool, id: u8) -> sqlx::Result<SqlitePool> {

@@ -14,8 +14,7 @@ use idempotent_runtime::{Outcome, migrate};
 use sqlx::SqlitePool;
 use tempfile::TempDir;
 
-/// sqlx and tokio are as in the README, so that its tests and this one share compiled dependencies.
-const MANIFEST: &str = r#"
+const PROGRAM: &str = r#"
 [package]
 name = "other-crates"
 edition = "2024"
@@ -23,7 +22,21 @@ edition = "2024"
 [[bin]]
 name = "other-crates"
 path = 'REPOSITORY/tests/other_crates/program.rs'
+"#;
 
+/// An older edition's default resolver would select other features, and compile the dependencies again.
+const CORPUS: &str = r#"
+[package]
+name = "corpus-EDITION"
+edition = "EDITION"
+resolver = "3"
+
+[lib]
+path = 'REPOSITORY/tests/corpus/lib.rs'
+"#;
+
+/// sqlx and tokio are as in the README, so that its tests and these share compiled dependencies.
+const DEPENDENCIES: &str = r#"
 [dependencies]
 idempotent-runtime = { path = 'REPOSITORY/idempotent-runtime', features = ["json", "replay", "serde", "sqlite"] }
 serde = { version = "1", default-features = false, features = ["derive"] }
@@ -35,9 +48,7 @@ tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
 #[tokio::test]
 async fn builds_with_and_without_other_crates_agree() {
     assert!(!json::has_arbitrary_precision());
-    let project = project("");
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap();
-    run(Command::new(env!("CARGO")).args(["build", "--target-dir"]).arg(target).current_dir(&project));
+    build(&project(PROGRAM, ""));
 
     let database = servers::Database::sqlite().await;
     let pool = SqlitePool::connect(database.url()).await.unwrap();
@@ -45,13 +56,20 @@ async fn builds_with_and_without_other_crates_agree() {
 
     json::check_fields(&pool, "default").await;
     json::submit_bodies(&pool, "default", Outcome::Processed(())).await;
-    run(Command::new(target.join("debug/other-crates")).arg(database.url()));
+    run(Command::new(target().join("debug/other-crates")).arg(database.url()));
     json::submit_bodies(&pool, "features", Outcome::Duplicate).await;
 }
 
 #[test]
+fn the_corpus_builds_on_every_edition() {
+    for edition in ["2018", "2021", "2024"] {
+        build(&project(&CORPUS.replace("EDITION", edition), r#"tracing = "0.1""#));
+    }
+}
+
+#[test]
 fn a_second_version_of_the_library_fails_the_build() {
-    let project = project(r#"other = { package = "idempotent-runtime", path = "other" }"#);
+    let project = project(PROGRAM, r#"other = { package = "idempotent-runtime", path = "other" }"#);
     let copy = project.path().join("other");
     run(Command::new("cp").arg("-R").arg(repository().join("idempotent-runtime")).arg(&copy));
     let manifest = fs::read_to_string(copy.join("Cargo.toml"))
@@ -79,16 +97,24 @@ fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
 }
 
-/// Creates the package of `program.rs`, with the workspace's settings and lock file.
-fn project(extra_dependencies: &str) -> TempDir {
+fn target() -> &'static Path {
+    Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap()
+}
+
+/// Creates a package with the workspace's settings and lock file.
+fn project(package: &str, extra_dependencies: &str) -> TempDir {
     let workspace = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
     let settings = &workspace[workspace.find("[workspace.package]").unwrap()..];
-    let manifest = MANIFEST.replace("REPOSITORY", repository().to_str().unwrap());
+    let manifest = format!("{package}{DEPENDENCIES}").replace("REPOSITORY", repository().to_str().unwrap());
 
     let project = tempfile::tempdir().unwrap();
     fs::write(project.path().join("Cargo.toml"), format!("{manifest}{extra_dependencies}\n{settings}")).unwrap();
     fs::copy(repository().join("Cargo.lock"), project.path().join("Cargo.lock")).unwrap();
     project
+}
+
+fn build(project: &TempDir) {
+    run(Command::new(env!("CARGO")).args(["build", "--target-dir"]).arg(target()).current_dir(project));
 }
 
 fn run(command: &mut Command) {

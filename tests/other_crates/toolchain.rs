@@ -9,7 +9,7 @@ use crate::repository;
 const MANIFEST: &str = r#"
 [package]
 name = "NAME"
-edition = "EDITION"
+edition = "2024"
 
 [dependencies]
 idempotent-runtime = { path = 'REPOSITORY/idempotent-runtime', features = ["sqlite"] }
@@ -18,13 +18,10 @@ tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
 "#;
 
 /// Compiles `source` as a library, with these arguments for rustc.
-fn compile(name: &str, edition: &str, source: &str, arguments: &[&str]) -> Output {
+fn compile(name: &str, source: &str, arguments: &[&str]) -> Output {
     let workspace = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
     let profiles = &workspace[workspace.find("[profile.").unwrap()..];
-    let manifest = MANIFEST
-        .replace("NAME", name)
-        .replace("EDITION", edition)
-        .replace("REPOSITORY", repository().to_str().unwrap());
+    let manifest = MANIFEST.replace("NAME", name).replace("REPOSITORY", repository().to_str().unwrap());
 
     let project = tempfile::tempdir().unwrap();
     fs::write(project.path().join("Cargo.toml"), manifest + profiles).unwrap();
@@ -45,7 +42,7 @@ fn replay_without_its_feature_gives_one_error_that_names_the_feature() {
 pub async fn handler(_tx: &mut sqlx::SqliteTransaction<'_>, id: u8) -> sqlx::Result<u8> {
     Ok(id)
 }"#;
-    let errors = String::from_utf8(compile("no-replay", "2024", source, &[]).stderr).unwrap();
+    let errors = String::from_utf8(compile("no-replay", source, &[]).stderr).unwrap();
     assert!(errors.starts_with("error: `replay` requires the `replay` feature"), "{errors}");
     assert!(errors.contains("src/lib.rs:2:48") && errors.contains("due to 1 previous error"), "{errors}");
 }
@@ -75,7 +72,7 @@ pub async fn joined(_tx: &mut SqliteTransaction<'_>, id: u8) -> sqlx::Result<u8>
     // MIR lists the counters, and needs no LLVM tools to read.
     let mir = tempfile::NamedTempFile::new().unwrap();
     let emit = format!("--emit=mir={}", mir.path().display());
-    let output = compile("covered", "2024", source, &["-Cinstrument-coverage", &emit]);
+    let output = compile("covered", source, &["-Cinstrument-coverage", &emit]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 
     let mir = fs::read_to_string(mir).unwrap();
@@ -84,60 +81,5 @@ pub async fn joined(_tx: &mut SqliteTransaction<'_>, id: u8) -> sqlx::Result<u8>
         let start = format!("}} => src/lib.rs:{}:", index + 1);
         let functions = mir.split("\nfn ").filter(|function| function.contains(&start)).count();
         assert!(comment.starts_with(&functions.to_string()), "{functions} functions count `{line}`");
-    }
-}
-
-/// Before edition 2021, a closure that copies one field borrows the whole argument.
-#[test]
-fn a_handler_that_copies_fields_is_send_in_every_edition() {
-    let source = r#"
-#![deny(warnings, unused, rust_2021_compatibility)]
-
-use idempotent_runtime::idempotent;
-use sqlx::{SqlitePool, SqliteTransaction};
-
-pub struct Job {
-    pub id: i64,
-    pub attempts: std::cell::Cell<u8>,
-}
-
-impl Job {
-    #[idempotent(key = "{self.id}")]
-    async fn receiver(self, _tx: &mut SqliteTransaction<'_>) -> sqlx::Result<i64> {
-        Ok(self.id)
-    }
-}
-
-#[idempotent(key = "{job.id}")]
-async fn parameter(tx: &mut SqliteTransaction<'_>, job: Job) -> sqlx::Result<()> {
-    sqlx::query("SELECT ?").bind(job.id).execute(&mut **tx).await.map(drop)
-}
-
-#[idempotent(key = "{first.id}")]
-async fn pattern(_tx: &mut SqliteTransaction<'_>, (first, second): (Job, Job)) -> sqlx::Result<[i64; 2]> {
-    Ok([first.id, second.id])
-}
-
-macro_rules! handler {
-    ($name:ident) => {
-        #[idempotent(key = "{job.id}")]
-        async fn $name(_tx: &mut SqliteTransaction<'_>, job: Job) -> sqlx::Result<i64> {
-            Ok(job.id)
-        }
-    };
-}
-handler!(generated);
-
-pub fn spawn(pool: SqlitePool, job: fn() -> Job) {
-    tokio::spawn(async move {
-        job().receiver(&pool).await?;
-        parameter(&pool, job()).await?;
-        pattern(&pool, (job(), job())).await?;
-        generated(&pool, job()).await
-    });
-}"#;
-    for edition in ["2018", "2021", "2024"] {
-        let output = compile(&format!("edition-{edition}"), edition, source, &[]);
-        assert!(output.status.success(), "{edition}: {}", String::from_utf8_lossy(&output.stderr));
     }
 }

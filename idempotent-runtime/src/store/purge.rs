@@ -5,13 +5,12 @@
 //! starts at the last expiry that the one before it reached.
 //!
 //! That does not help among claims with the same expiry, such as those of an import, because the index cannot be
-//! entered in the middle of them. There each batch is twice as large as the last, which keeps the total work linear.
+//! entered in the middle of them. There the batches grow up to a limit, so that fewer of them read those claims again.
 
 const NORMAL_BATCH: u32 = 500;
 
-/// Keeps a batch well within the reply timeout. Claims with one expiry are indexed in the order of the table, so
-/// deleting them takes little I/O.
-const LARGEST_BATCH: u32 = 128_000;
+/// Keeps a batch short, for the deliveries that wait for its locks and for the server's statement timeout.
+const LARGEST_BATCH: u32 = 4_000;
 
 /// The progress of one purge.
 pub(crate) struct PurgeCursor {

@@ -95,20 +95,25 @@ async fn purge_skips_locked_claims_that_fill_several_batches() {
     }
 }
 
-/// Every batch reads the claims that share its expiry again, so four times the claims must not take twice the batches.
+/// Purges claims with one expiry, and returns the number of requests.
+async fn count_requests_of_purge(thousands: u32) -> usize {
+    let world = World::new().await;
+    insert_expired(&world.pool, thousands, "0").await;
+    let proxy = Proxy::start(world.database.url()).await;
+    let pool = PoolOptions::<Db>::new().max_connections(1).connect(proxy.url()).await.unwrap();
+    proxy.reset();
+    assert_eq!(purge(&pool).await.unwrap(), u64::from(thousands) * 1000);
+    proxy.round_trips()
+}
+
 #[tokio::test]
-async fn purge_takes_few_batches_for_claims_with_one_expiry() {
-    let mut round_trips = Vec::new();
-    for thousands in [4, 16] {
-        let world = World::new().await;
-        insert_expired(&world.pool, thousands, "0").await;
-        let proxy = Proxy::start(world.database.url()).await;
-        let pool = PoolOptions::<Db>::new().max_connections(1).connect(proxy.url()).await.unwrap();
-        proxy.reset();
-        assert_eq!(purge(&pool).await.unwrap(), u64::from(thousands) * 1000);
-        round_trips.push(proxy.round_trips());
-    }
-    assert!(round_trips[1] < 2 * round_trips[0], "{round_trips:?}");
+async fn batches_among_claims_with_one_expiry_grow_up_to_a_limit() {
+    let requests = tokio::join!(count_requests_of_purge(4), count_requests_of_purge(8), count_requests_of_purge(16));
+    let (few, more, most) = requests;
+    // Every batch reads the claims that share its expiry again, so four times the claims must not take twice the batches.
+    assert!(most < 2 * few, "{requests:?}");
+    // Batches that kept doubling would need one more for each of the two steps. At the limit, the second step needs two.
+    assert!(2 * (most - more) > 3 * (more - few), "{requests:?}");
 }
 
 /// The server is private because InnoDB counts its reads for the whole server.

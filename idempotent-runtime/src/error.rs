@@ -74,7 +74,8 @@ pub enum Error {
     /// The transaction ended or was aborted before the handler returned. The handler lost a deadlock, ignored a failed
     /// statement on PostgreSQL, cancelled a nested `begin()` or a joined delivery, or ended the transaction itself.
     ///
-    /// With [`join`](crate::join), the caller must not commit.
+    /// With [`join`](crate::join), the caller must not commit. It also gets this error if the connection was lost, and
+    /// [`is_transient`](crate::is_transient) tells such an outage from a mistake of the handler.
     #[error("the transaction of `{consumer}` ended or was aborted before the handler returned, or held a cancelled `join`; {}", if *claim_kept {
         "a redelivery would be skipped, so check which of the handler's writes were committed"
     } else {
@@ -267,5 +268,32 @@ impl DatabaseError for Error {
 
     fn into_error(self: Box<Self>) -> Box<dyn StdError + Send + Sync + 'static> {
         self
+    }
+}
+
+/// An [`Error`] that an outage or contention caused. Downcasting finds the error inside it.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub(crate) struct Transient(pub(crate) Error);
+
+impl DatabaseError for Transient {
+    fn message(&self) -> &str {
+        self.0.message()
+    }
+
+    fn kind(&self) -> ErrorKind {
+        self.0.kind()
+    }
+
+    fn as_error(&self) -> &(dyn StdError + Send + Sync + 'static) {
+        &self.0
+    }
+
+    fn as_error_mut(&mut self) -> &mut (dyn StdError + Send + Sync + 'static) {
+        &mut self.0
+    }
+
+    fn into_error(self: Box<Self>) -> Box<dyn StdError + Send + Sync + 'static> {
+        Box::new(self.0)
     }
 }

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 use crate::disposition::Disposition;
-use crate::error::{Error, causes, database_error};
+use crate::error::{Error, Transient, causes, database_error};
 use crate::store::errors::has_transient_code;
 
 /// Returns whether the same message is likely to succeed soon, with nothing changed.
@@ -17,19 +17,21 @@ use crate::store::errors::has_transient_code;
 /// These errors are transient:
 ///
 /// - [`Error::InProgress`] and [`Error::CommitUnknown`];
-/// - [`sqlx::Error::PoolTimedOut`], [`sqlx::Error::Io`] and [`sqlx::Error::WorkerCrashed`];
+/// - [`Error::TransactionLost`] from [`join`](crate::join), if a lost connection or a deadlock ended the transaction;
+/// - [`sqlx::Error::PoolTimedOut`], [`sqlx::Error::WorkerCrashed`], and the `Elapsed` of a tokio timeout;
+/// - [`sqlx::Error::Io`], unless its kind is `InvalidData`, which is how rustls rejects a certificate;
 /// - any [`io::Error`] whose kind says that a connection was refused, was lost or timed out, including `UnexpectedEof`;
 /// - database errors with one of the codes below. Their text is never read.
 ///
 /// | cause | PostgreSQL | MySQL, MariaDB | SQLite |
 /// |---|---|---|---|
-/// | deadlock, serialization failure | 40001, 40P01 | 1020, 1213, 3101 | |
+/// | deadlock, serialization failure | 40001, 40P01 | 1020, 1213, 3058, 3101 | |
 /// | lock timeout | 55P03 | 1205, 3572 | `BUSY`, `LOCKED`, `PROTOCOL` |
 /// | statement timed out or was cancelled | 57014 | 1317, 1969, 3024 | |
 /// | read-only, as after a failover | 25006 | 1290, 1792, 1836 | `READONLY` |
-/// | shutting down or not ready | 57P01, 57P02, 57P03 | 1047, 1053 | |
-/// | too many connections | 53300 | 1040, 1203 | |
-/// | lost connection | class 08 (08P01 only if fatal), 25P03, 25P04, 40003, 57P05 | 1152, 1158 to 1161, 1927, 3169 | |
+/// | shutting down or not ready | 57P01, 57P02, 57P03 | 1047, 1053, 3032 | |
+/// | too many connections | 53300 | 1040, 1203, 1226 | |
+/// | lost connection | class 08 (08P01 only if fatal), 25P03, 25P04, 40003, 57P05 | 1152, 1158 to 1161, 1927, 3169, 4031 | |
 ///
 /// An error that is marked with [`dead_letter`](crate::dead_letter) is never transient. A transient error can still
 /// repeat, as when a statement always outlasts its timeout, so keep an attempt limit.
@@ -46,23 +48,30 @@ use crate::store::errors::has_transient_code;
 ///
 /// The cause is found through `anyhow`, boxes and your own error types. `#[error(transparent)]` hides the
 /// [`sqlx::Error`] and exposes only its source, and so does converting an `anyhow::Error` to a box. Database errors, lost
-/// connections, pool timeouts and this library's errors are still recognised. `WorkerCrashed`, and an `Io` error of another
+/// connections, timeouts and this library's errors are still recognised. `WorkerCrashed`, and an `Io` error of another
 /// kind, such as a failed DNS lookup, then count as unknown errors.
+///
+/// Pass the error that the call returned. The [`Error::TransactionLost`] that [`Error::find`] takes out of it no longer
+/// says whether it is transient.
 #[must_use]
 pub fn is_transient(error: &(dyn StdError + 'static)) -> bool {
     // The outermost recognized error decides.
     Disposition::of(error) == Disposition::Retry
-        && causes(error).find_map(is_transient_cause).unwrap_or_else(|| hides_pool_timeout(error))
+        && causes(error).find_map(is_transient_cause).unwrap_or_else(|| is_timeout(error))
 }
 
-/// A database that is down usually shows as `PoolTimedOut`, which has no code and no source. A transparent wrapper leaves
-/// only its text. Unlike a server's message, that is a constant, which can be taken from sqlx itself.
-fn hides_pool_timeout(error: &(dyn StdError + 'static)) -> bool {
-    causes(error).last().is_some_and(|cause| cause.to_string() == sqlx::Error::PoolTimedOut.to_string())
+/// Recognises `PoolTimedOut`, which is how a database that is down usually shows, and tokio's `Elapsed`. They have no code
+/// and no source, so a transparent wrapper leaves only their text. Unlike a server's message, that is a constant.
+fn is_timeout(error: &(dyn StdError + 'static)) -> bool {
+    let text = causes(error).last().unwrap_or(error).to_string();
+    text == sqlx::Error::PoolTimedOut.to_string() || text == "deadline has elapsed"
 }
 
 /// Classifies one error in a chain of sources. Returns `None` to leave the decision to its source.
 fn is_transient_cause(error: &(dyn StdError + 'static)) -> Option<bool> {
+    if database_error(error).is_some_and(|error| (error as &dyn StdError).is::<Transient>()) {
+        return Some(true);
+    }
     if let Some(error) = library_error(error) {
         return Some(matches!(error, Error::InProgress { .. } | Error::CommitUnknown { .. }));
     }
@@ -77,7 +86,8 @@ fn is_transient_cause(error: &(dyn StdError + 'static)) -> Option<bool> {
         return is_transient_cause(error.get_ref()?);
     }
     match sqlx_error(error)? {
-        sqlx::Error::Io(_) | sqlx::Error::PoolTimedOut | sqlx::Error::WorkerCrashed => Some(true),
+        sqlx::Error::Io(error) => Some(error.kind() != ErrorKind::InvalidData),
+        sqlx::Error::PoolTimedOut | sqlx::Error::WorkerCrashed => Some(true),
         // A value that ends early is an `UnexpectedEof` too.
         sqlx::Error::ColumnDecode { .. } | sqlx::Error::Decode(_) | sqlx::Error::Encode(_) => Some(false),
         _ => None,

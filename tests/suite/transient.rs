@@ -1,6 +1,7 @@
 //! `is_transient` and `http_status` tell errors that pass by themselves from those that do not, in any wrapper.
 
 use std::error::Error as StdError;
+use std::future::pending;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +9,8 @@ use std::time::Duration;
 use idempotent_runtime::{Claim, Error, dead_letter, deliver, http_status, is_transient, replay};
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _};
+use tokio::time::error::Elapsed;
+use tokio::time::timeout;
 
 use crate::Db;
 use crate::suite::disposition::WRAPPERS;
@@ -152,4 +155,38 @@ async fn unknown_errors_are_not_transient() {
     for error in errors {
         assert_eq!((is_transient(&*error), http_status(&*error)), (false, 500), "{error:?}");
     }
+}
+
+#[tokio::test]
+async fn a_tokio_timeout_is_transient() {
+    #[derive(Debug, thiserror::Error)]
+    enum ChargeError {
+        #[error("the provider is slow")]
+        Source(#[source] Elapsed),
+        #[error(transparent)]
+        Transparent(Elapsed),
+    }
+
+    let elapsed = async || timeout(Duration::ZERO, pending::<()>()).await.unwrap_err();
+    let errors: [Box<dyn StdError>; _] = [
+        elapsed().await.into(),
+        ChargeError::Source(elapsed().await).into(),
+        ChargeError::Transparent(elapsed().await).into(),
+        anyhow::Error::from(elapsed().await).into(),
+        anyhow::Error::from(elapsed().await).context("charging the order").into(),
+        io::Error::other(elapsed().await).into(),
+    ];
+    for error in errors {
+        assert_eq!((is_transient(&*error), http_status(&*error)), (true, 503), "{error:?}");
+    }
+    assert_classified(false, 400, async || dead_letter(elapsed().await)).await;
+}
+
+/// With rustls, sqlx reports every failed handshake as invalid data. With native TLS it uses `Tls`.
+#[tokio::test]
+async fn a_rejected_certificate_is_not_transient() {
+    let text = "invalid peer certificate: UnknownIssuer";
+    assert_classified(false, 500, async || io::Error::new(io::ErrorKind::InvalidData, text).into()).await;
+    assert_classified(false, 500, async || sqlx::Error::Tls(text.into())).await;
+    assert!(is_transient(&sqlx::Error::Io(io::Error::other("failed to lookup address information"))));
 }

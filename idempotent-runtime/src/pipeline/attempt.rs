@@ -100,7 +100,7 @@ impl<'p, DB: BatchStore> Attempts<'p, DB> {
         let limit = self.remaining_wait().min(affordable_lock_wait(self.pool));
         let (connection, cleanup) = self.guard.insert(guard).split();
         self.server = identify(self.pool, connection).await?;
-        let _ = delivery.frame.insert(Frame::new(connection)).server.set(self.server);
+        delivery.frame = Some(Frame::new(connection));
 
         if let (Some(wait), Some(unlock)) = (delivery.batch_lock_wait, DB::UNLOCK) {
             cleanup.unlock = Some(unlock);

@@ -3,8 +3,6 @@
 //! A savepoint takes the place of both the transaction and its sentinel. It is plain SQL, because sqlx rolls back the
 //! outer transaction if a nested `begin()` is cancelled.
 
-use std::sync::Arc;
-
 use tokio::time::Instant;
 
 use super::claims;
@@ -12,11 +10,12 @@ use super::commit::{claim_was_committed, drain, log_early_end, map_aborted, prep
 use super::delivery::{Delivery, Verdict};
 use super::nesting::{Frame, OpenJoin, Witness};
 use super::waiting::back_off;
-use crate::error::Error;
+use crate::error::{Error, Transient};
 use crate::store::errors::{ErrorClass, map_claim_error};
 use crate::store::interface::{LockWait, Savepoint, Store};
 use crate::store::request::execute_checked;
 use crate::store::timeout::{DEFAULT_WAIT, MAX_LOCK_WAIT, with_timeout};
+use crate::transient::is_transient;
 
 /// A savepoint under which at least one message was claimed.
 pub(crate) struct Joined {
@@ -40,13 +39,12 @@ pub(crate) async fn claim_in_savepoint<DB: Store>(
 
     let frame = Frame::new(connection);
     let join = OpenJoin::new(&frame, delivery.consumer(), delivery.token);
-    delivery.frame = Some(Arc::clone(&frame));
+    delivery.frame = Some(frame);
     let result = claim_with_retries::<DB>(connection, delivery, &join).await;
     let Ok(Some(savepoint)) = result else {
         join.close();
         return result.map(|_| None);
     };
-    let _ = frame.server.set(savepoint.server);
     join.enter(|| delivery.new_messages().next().map(|index| witness(delivery, &savepoint, index)));
     Ok(Some(Joined { savepoint, join }))
 }
@@ -70,7 +68,7 @@ async fn claim_with_retries<DB: Store>(
         let result = try_claim::<DB>(connection, delivery, LockWait { server, limit }).await;
         let ended = match result {
             Ok(()) if delivery.has_new_messages() => return Ok(Some(savepoint)),
-            Ok(()) if delivery.has_advanced => release::<DB>(connection, delivery, &savepoint).await,
+            Ok(()) if delivery.has_advanced => release::<DB>(connection, delivery, &savepoint, join).await,
             _ => roll_back::<DB>(connection, join).await,
         };
         if let Err(error) = ended {
@@ -127,7 +125,7 @@ async fn release_or_roll_back<DB: Store>(
     let consumer = delivery.consumer();
     let mut result = Ok(());
     if verdict == Verdict::Commit {
-        let Err(error) = release::<DB>(connection, delivery, savepoint).await else {
+        let Err(error) = release::<DB>(connection, delivery, savepoint, join).await else {
             join.settle();
             return Ok(());
         };
@@ -142,6 +140,13 @@ async fn release_or_roll_back<DB: Store>(
         Err(error) if DB::is_sentinel_missing(&error) => {
             log_early_end(connection, consumer);
             match with_timeout(claim_was_committed::<DB>(connection, delivery, verdict)).await {
+                // The handler's error has a type that the library cannot inspect, so its failure has to be proof enough.
+                Ok(false)
+                    if DB::DEADLOCK_ENDS_TRANSACTION
+                        && result.as_ref().err().is_none_or(|error| is_transient(error)) =>
+                {
+                    Err(Transient(Error::TransactionLost { consumer, claim_kept: false }).into())
+                }
                 Ok(claim_kept) => Err(Error::TransactionLost { consumer, claim_kept }.into()),
                 Err(source) => Err(Error::CommitUnknown { consumer, source }.into()),
             }
@@ -153,10 +158,14 @@ async fn release_or_roll_back<DB: Store>(
 async fn release<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &Delivery<'_>,
-    savepoint: &Savepoint,
+    Savepoint { release, .. }: &Savepoint,
+    join: &OpenJoin,
 ) -> sqlx::Result<()> {
-    let release = &savepoint.release;
-    match prepare_commit::<DB>(connection, delivery).await? {
+    let store_values = prepare_commit::<DB>(connection, delivery).await?;
+    for name in join.abandoned_names() {
+        with_timeout(DB::free_savepoint_name(connection, &name)).await?;
+    }
+    match store_values {
         Some(sql) => send::<DB>(connection, &format!("{sql}; {release}")).await,
         None => send::<DB>(connection, release).await,
     }
@@ -179,5 +188,6 @@ async fn send<DB: Store>(connection: &mut DB::Connection, statements: &str) -> s
 fn transaction_lost(delivery: &Delivery<'_>, cause: &sqlx::Error) -> sqlx::Error {
     let consumer = delivery.consumer();
     tracing::warn!(consumer, error = cause.to_string(), "the caller's transaction was lost");
-    Error::TransactionLost { consumer, claim_kept: false }.into()
+    let error = Error::TransactionLost { consumer, claim_kept: false };
+    if is_transient(cause) { Transient(error).into() } else { error.into() }
 }

@@ -64,8 +64,8 @@ pub(crate) enum Condition {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Owner {
     Application,
-    /// Another delivery, which knows the server and needs [`Savepoint::find_hidden_work`].
-    Handler(Server),
+    /// Another delivery, which needs [`Savepoint::find_hidden_work`].
+    Handler,
 }
 
 /// The savepoint of a joined delivery.
@@ -106,6 +106,8 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
     const MAX_ROWS: usize = 1000;
     /// How long a statement waits for a lock while the pool is short of connections.
     const SHORT_LOCK_WAIT: Duration = Duration::from_millis(50);
+    /// Whether the loser of a deadlock finds its transaction gone. If so, [`begin`](Self::begin) turns autocommit off.
+    const DEADLOCK_ENDS_TRANSACTION: bool = false;
     /// Fails if the sentinel is missing, and leaves it in place otherwise.
     const CHECK_SENTINEL: &'static str = "RELEASE SAVEPOINT idempotent_claim; SAVEPOINT idempotent_claim";
     /// Uses the sentinel, and then commits.
@@ -148,6 +150,11 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
 
     /// Creates a savepoint in the caller's transaction. Returns `None` if there is no usable transaction.
     fn create_savepoint(connection: &mut Self::Connection, name: &str, owner: Owner) -> impl Reply<Option<Savepoint>>;
+
+    /// Removes what a cancelled [`create_savepoint`](Self::create_savepoint) has left that would fail the next one.
+    fn free_savepoint_name(_connection: &mut Self::Connection, _name: &str) -> impl Reply<()> {
+        async { Ok(()) }
+    }
 
     /// Ensures that when the caller's transaction commits, the commits it observed are durable too.
     fn sync_on_commit(_connection: &mut Self::Connection, _server: Server) -> impl Reply<()> {

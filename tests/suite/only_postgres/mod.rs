@@ -1,5 +1,6 @@
 //! Behaviour specific to PostgreSQL.
 
+mod cancelled_joins;
 mod citus;
 mod commit;
 mod deferred_in_batch;

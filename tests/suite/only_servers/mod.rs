@@ -8,6 +8,7 @@ mod cancellation;
 mod claim_insert_concurrency;
 mod commit_unknown;
 mod contention;
+mod join_outages;
 mod lock_waits;
 mod lost_connections;
 mod outside_effects;

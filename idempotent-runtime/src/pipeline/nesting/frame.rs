@@ -3,10 +3,9 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::claim::Claim;
-use crate::store::interface::Server;
 
 thread_local! {
     pub(super) static CURRENT: RefCell<Option<Arc<Frame>>> = const { RefCell::new(None) };
@@ -16,8 +15,6 @@ thread_local! {
 pub(crate) struct Frame {
     /// The address of its connection, which cannot move while the handler borrows it.
     connection: usize,
-    /// Set before the handler runs.
-    pub(crate) server: OnceLock<Server>,
     parent: Option<Arc<Frame>>,
     /// The joined deliveries that have not ended, by token. `None` until it is known which of several messages is new.
     open_joins: Mutex<BTreeMap<i64, Option<Witness>>>,
@@ -40,7 +37,6 @@ impl Frame {
         let connection = std::ptr::from_ref(connection).addr();
         Arc::new(Self {
             connection,
-            server: OnceLock::new(),
             parent: CURRENT.with_borrow(Option::clone),
             open_joins: Mutex::default(),
             joins: AtomicUsize::new(0),

@@ -33,11 +33,16 @@ impl OpenJoin {
     /// Nested deliveries must never replace or end each other's savepoints. But a name is used again once it is free,
     /// because a server keeps statistics for each distinct statement, and new names would evict the application's.
     pub(crate) fn savepoint_name(&self) -> String {
-        format!("idempotent_join_{}", self.number)
+        savepoint_name(self.number)
+    }
+
+    /// Returns the savepoint names of the deliveries inside this one that were dropped. Closing it makes them free.
+    pub(crate) fn abandoned_names(&self) -> impl Iterator<Item = String> {
+        (self.number + 1..=self.outermost.last_number.load(Ordering::Relaxed)).map(savepoint_name)
     }
 
     pub(crate) fn owner(&self) -> Owner {
-        self.owner.as_ref().and_then(|owner| owner.server.get().copied()).map_or(Owner::Application, Owner::Handler)
+        if self.owner.is_some() { Owner::Handler } else { Owner::Application }
     }
 
     /// Writes the entry in the owner's frame.
@@ -59,6 +64,10 @@ impl OpenJoin {
         self.has_returned = true;
         self.outermost.last_number.store(self.number - 1, Ordering::Relaxed);
     }
+}
+
+fn savepoint_name(number: usize) -> String {
+    format!("idempotent_join_{number}")
 }
 
 impl Drop for OpenJoin {

@@ -49,7 +49,7 @@ impl ErrorCodes for sqlx::MySql {
     }
 
     fn has_transient_code(error: &dyn DatabaseError) -> bool {
-        const TRANSIENT: [u16; 22] = [
+        const TRANSIENT: [u16; 26] = [
             1020, // ER_CHECKREAD
             1040, // ER_CON_COUNT_ERROR
             1047, // ER_UNKNOWN_COM_ERROR, from a Galera node that is not ready
@@ -62,6 +62,7 @@ impl ErrorCodes for sqlx::MySql {
             1203, // ER_TOO_MANY_USER_CONNECTIONS
             1205, // ER_LOCK_WAIT_TIMEOUT
             1213, // ER_LOCK_DEADLOCK
+            1226, // ER_USER_LIMIT_REACHED
             1290, // ER_OPTION_PREVENTS_STATEMENT, for `read_only`
             1317, // ER_QUERY_INTERRUPTED
             1792, // ER_CANT_EXECUTE_IN_READ_ONLY_TRANSACTION
@@ -69,9 +70,13 @@ impl ErrorCodes for sqlx::MySql {
             1927, // ER_CONNECTION_KILLED (MariaDB)
             1969, // ER_STATEMENT_TIMEOUT (MariaDB)
             3024, // ER_QUERY_TIMEOUT (MySQL)
+            3032, // ER_SERVER_OFFLINE_MODE (MySQL)
+            3058, // ER_USER_LOCK_DEADLOCK (MySQL)
             3101, // ER_TRANSACTION_ROLLBACK_DURING_COMMIT, a conflict in Group Replication
             3169, // ER_SESSION_WAS_KILLED (MySQL)
             3572, // ER_LOCK_NOWAIT (MySQL)
+            // MariaDB has this number, with the same SQLSTATE, for a faulty `CREATE TRIGGER`, which no handler may run.
+            4031, // ER_CLIENT_INTERACTION_TIMEOUT (MySQL)
         ];
         error.try_downcast_ref::<MySqlDatabaseError>().is_some_and(|error| TRANSIENT.contains(&error.number()))
     }

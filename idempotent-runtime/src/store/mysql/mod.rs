@@ -29,6 +29,7 @@ impl Store for MySql {
     const MAX_ROWS: usize = 500;
     // InnoDB counts whole seconds.
     const SHORT_LOCK_WAIT: Duration = Duration::from_secs(1);
+    const DEADLOCK_ENDS_TRANSACTION: bool = true;
     const COMMIT: &str = "
         RELEASE SAVEPOINT idempotent_claim;
         COMMIT;

@@ -69,28 +69,26 @@ impl Store for Postgres {
         name: &str,
         owner: Owner,
     ) -> sqlx::Result<Option<Savepoint>> {
-        let create = format!("SAVEPOINT {name}");
-        let release = format!("RELEASE SAVEPOINT {name}");
-        let savepoint = match owner {
-            Owner::Application => {
-                let version = fetch_last_value::<Self>(connection, &format!("{create}; {}", citus::VERSION)).await;
-                version.map(|version| Savepoint { server: citus::server(&version), release, find_hidden_work: None })
-            }
-            // Unlike the savepoint, a cursor outlives the release of an outer savepoint. A rollback closes it.
-            Owner::Handler(server) => {
-                let created =
-                    execute::<Self>(connection, &format!("{create}; DECLARE {name} NO SCROLL CURSOR FOR SELECT")).await;
-                let find_hidden_work = Some(format!("SELECT 1 FROM pg_cursors WHERE name = '{name}'"));
-                created.map(|()| Savepoint { server, release: format!("CLOSE {name}; {release}"), find_hidden_work })
-            }
-        };
-        match savepoint {
-            Ok(savepoint) => Ok(Some(savepoint)),
+        let mut create = format!("SAVEPOINT {name}");
+        let mut release = format!("RELEASE SAVEPOINT {name}");
+        // Unlike the savepoint, a cursor outlives the release of an outer savepoint. A rollback closes it.
+        let find_hidden_work = (owner == Owner::Handler).then(|| find_cursor(name));
+        if owner == Owner::Handler {
+            create = format!("{create}; DECLARE {name} NO SCROLL CURSOR FOR SELECT");
+            release = format!("CLOSE {name}; {release}");
+        }
+        match fetch_last_value::<Self>(connection, &format!("{create}; {}", citus::VERSION)).await {
+            Ok(version) => Ok(Some(Savepoint { server: citus::server(&version), release, find_hidden_work })),
             Err(error) => match Self::classify(&error) {
                 ErrorClass::NoTransaction | ErrorClass::TransactionAborted => Ok(None),
                 _ => Err(error),
             },
         }
+    }
+
+    async fn free_savepoint_name(connection: &mut PgConnection, name: &str) -> sqlx::Result<()> {
+        let is_open = !fetch_last_value::<Self>(connection, &find_cursor(name)).await?.is_empty();
+        if is_open { execute::<Self>(connection, &format!("CLOSE {name}")).await } else { Ok(()) }
     }
 
     async fn insert_claims(
@@ -187,6 +185,10 @@ impl Store for Postgres {
     async fn fetch_raw(connection: &mut PgConnection, sql: &str) -> sqlx::Result<Vec<Vec<RawValue>>> {
         sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(connection).await?.iter().map(raw_values::<_, String>).collect()
     }
+}
+
+fn find_cursor(name: &str) -> String {
+    format!("SELECT 1 FROM pg_cursors WHERE name = '{name}'")
 }
 
 /// Reads the columns that both statements for inserting claims return.

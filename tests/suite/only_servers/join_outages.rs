@@ -1,0 +1,93 @@
+//! Under `join`, an outage ends the caller's transaction. The error is `TransactionLost`, and it is transient.
+
+use idempotent_runtime::{Error, join};
+use servers::{Cut, Proxy};
+use sqlx::{AssertSqlSafe, Executor as _, Pool};
+use tokio::sync::Barrier;
+
+use crate::Db;
+use crate::suite::harness::{Tx, World, claim, deliver_to, record};
+use crate::suite::transient::assert_classified;
+
+/// Checks that programs find the variant in each of the ways that they can.
+fn expect_lost(error: sqlx::Error) -> sqlx::Error {
+    let by_downcast = error.as_database_error().and_then(|error| error.try_downcast_ref());
+    for found in [Error::find(&error), by_downcast] {
+        assert!(matches!(found, Some(Error::TransactionLost { claim_kept: false, .. })), "{error}");
+    }
+    error
+}
+
+#[tokio::test]
+async fn a_lost_connection_is_transient() {
+    let world = World::new().await;
+    let proxy = Proxy::start(world.database.url()).await;
+    let pool = Pool::<Db>::connect(proxy.url()).await.unwrap();
+    for cut in ["processed_messages", "INSERT INTO effects", "RELEASE SAVEPOINT idempotent_join_1; SELECT"] {
+        assert_classified(true, 503, async || {
+            let mut tx = pool.begin().await.unwrap();
+            proxy.cut(Cut::Before(cut));
+            expect_lost(join(&mut tx, &claim("m"), async |tx| record(tx, "m").await).await.unwrap_err())
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn a_session_that_the_server_ends_is_transient_through_outer_handlers() {
+    let world = World::new().await;
+    let inner = async |tx: &mut Tx<'_>| {
+        world.run(&crate::kill(sqlx::query_scalar(crate::SESSION).fetch_one(&mut **tx).await?)).await;
+        record(tx, "m").await
+    };
+    let outer = async |tx: &mut Tx<'_>| join(tx, &claim("inner"), inner).await.map(drop);
+    assert_classified(true, 503, async || {
+        let delivery = deliver_to(&world.pool, "m", async |tx| join(tx, &claim("outer"), outer).await.map(drop));
+        expect_lost(Box::pin(delivery).await.unwrap_err())
+    })
+    .await;
+}
+
+/// Returns the error of the joined handler that loses a deadlock.
+async fn lose_deadlock(world: &World, ignores_the_error: bool) -> sqlx::Error {
+    let both_locked = Barrier::new(2);
+    let transfer = async |from: i32, to: i32| {
+        let update = |id| AssertSqlSafe(format!("UPDATE accounts SET cents = cents + 1 WHERE id = {id}"));
+        let mut tx = world.pool.begin().await.unwrap();
+        // PostgreSQL would look for the deadlock only after a second.
+        if <Db as sqlx::Database>::NAME == "PostgreSQL" {
+            tx.execute("SET LOCAL deadlock_timeout = 50").await.unwrap();
+        }
+        let claim = claim(&from.to_string());
+        let delivery = join(&mut tx, &claim, async |tx| {
+            tx.execute(update(from)).await?;
+            both_locked.wait().await;
+            let result = tx.execute(update(to)).await.map(drop);
+            if ignores_the_error { Ok(()) } else { result }
+        });
+        let result = delivery.await;
+        tx.rollback().await.unwrap();
+        result
+    };
+    let (first, second) = tokio::join!(transfer(1, 2), transfer(2, 1));
+    first.and(second).unwrap_err()
+}
+
+#[tokio::test]
+async fn a_deadlock_is_transient_unless_the_handler_ignored_it() {
+    let world = World::new().await;
+    world.run("CREATE TABLE accounts (id integer PRIMARY KEY, cents int)").await;
+    world.run("INSERT INTO accounts VALUES (1, 0), (2, 0)").await;
+    assert_classified(true, 503, async || lose_deadlock(&world, false).await).await;
+    assert_classified(false, 500, async || expect_lost(lose_deadlock(&world, true).await)).await;
+}
+
+#[tokio::test]
+async fn a_handler_that_ends_the_transaction_is_not_an_outage() {
+    let world = World::new().await;
+    assert_classified(false, 500, async || {
+        let mut tx = world.pool.begin().await.unwrap();
+        expect_lost(join(&mut tx, &claim("m"), async |tx| tx.execute("ROLLBACK").await).await.unwrap_err())
+    })
+    .await;
+}

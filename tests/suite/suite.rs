@@ -32,4 +32,5 @@ mod spans;
 pub(crate) mod testing_check;
 mod testing_stored;
 pub(crate) mod transient;
+mod unfinished;
 pub(crate) mod wait;

@@ -81,15 +81,8 @@ impl<T> Codec<T> {
     }
 }
 
-impl<E: From<sqlx::Error>> DeliveryError<E> {
+impl<E> DeliveryError<E> {
     pub(super) fn as_library_error(&self) -> Option<&sqlx::Error> {
         if let Self::Library(error) = self { Some(error) } else { None }
-    }
-
-    pub(super) fn into_inner(self) -> E {
-        match self {
-            Self::Library(error) => error.into(),
-            Self::Handler(error) => error,
-        }
     }
 }

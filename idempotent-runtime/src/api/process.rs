@@ -12,6 +12,7 @@ use crate::database::{BoxedSteps as _, Database, Joinable};
 use crate::pipeline::attempt::{Attempts, Next};
 use crate::pipeline::delivery::{Delivery, Work};
 use crate::pipeline::nesting::Running;
+use crate::telemetry::InFlight;
 
 /// Runs `handler` in a transaction that claims the messages, unless none of them is new.
 ///
@@ -25,22 +26,24 @@ where
     F: AsyncFnOnce(&mut Transaction<'_, DB>, &mut Work) -> Result<T, E>,
 {
     let mut attempts = Attempts::new(pool, &call.delivery);
-    loop {
+    let in_flight = loop {
         let unclaimed = match DB::begin_and_claim(&mut attempts, &mut call.delivery).await {
             Ok(mut claimed) => {
-                let Delivery { span, frame, work, .. } = &mut call.delivery;
+                let Delivery { claims, span, frame, work, .. } = &mut call.delivery;
+                let in_flight = InFlight::new(span, claims);
                 let result = Running { span, frame, handler: pin!(handler(&mut claimed.transaction, work)) }.await;
                 let verdict = call.record_result(result);
                 let ended = DB::finish(claimed, &mut call.delivery, verdict).await;
                 call.record_step(ended);
-                break;
+                break in_flight;
             }
             Err(unclaimed) => unclaimed,
         };
         let next = DB::resolve(&mut attempts, &mut call.delivery, unclaimed).await;
-        let Some(Next::Retry) = call.record_step(next) else { break };
-    }
+        let Some(Next::Retry) = call.record_step(next) else { return call };
+    };
     attempts.clean_up().await;
+    in_flight.finish();
     call
 }
 
@@ -60,13 +63,15 @@ where
 {
     let claimed = X::Database::claim_in_savepoint(transaction.connection(), &mut call.delivery).await;
     if let Some(joined) = call.record_step(claimed).flatten() {
-        let Delivery { span, frame, work, .. } = &call.delivery;
+        let Delivery { claims, span, frame, work, .. } = &call.delivery;
+        let in_flight = InFlight::new(span, claims);
         // Boxed, so that nested handlers stay within the compiler's recursion limit.
         let mut handler = Box::pin(handler(transaction, work.clone()));
         let (transaction, result) = Running { span, frame, handler: handler.as_mut() }.await;
         let verdict = call.record_result(result);
         let ended = X::Database::finish_savepoint(transaction.connection(), &call.delivery, joined, verdict).await;
         call.record_step(ended);
+        in_flight.finish();
     }
     call
 }

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use sqlx::{Connection, Transaction};
+use tokio::time::timeout;
 
 use super::delivery::{Delivery, Loss, Verdict};
 use super::nesting::Witness;
@@ -10,9 +11,9 @@ use crate::error::Error;
 use crate::store::errors::ErrorClass;
 use crate::store::guard::Cleanup;
 use crate::store::interface::{Condition, Store};
-use crate::store::request::{execute_checked, fetch_last_value};
+use crate::store::request::{execute, execute_checked, fetch_last_value};
 use crate::store::rows::{NewClaim, NewPosition, NewValue};
-use crate::store::timeout::with_timeout;
+use crate::store::timeout::{CANCELLED_STATEMENT_TIMEOUT, with_timeout};
 
 /// An open transaction that has claimed at least one message.
 pub(crate) struct Claimed<'c, DB: Store> {
@@ -30,8 +31,25 @@ impl<DB: Store> Claimed<'_, DB> {
         delivery.record_handler_time();
         match verdict {
             Verdict::Commit => self.commit(delivery).await,
+            Verdict::RollBack if delivery.work.condition == Some(Condition::Unusable) => self.abandon(delivery).await,
             Verdict::RollBack => self.roll_back(delivery).await,
         }
+    }
+
+    /// Leaves the rollback to the closing of the connection, so that the claims stay locked until the whole session has
+    /// ended. Before that, it briefly tries to find out whether the transaction had ended early.
+    async fn abandon(&mut self, delivery: &mut Delivery<'_>) -> sqlx::Result<()> {
+        self.cleanup.condition = Condition::Unusable;
+        let check = async {
+            let _ = drain(&mut *self.transaction).await;
+            execute::<DB>(&mut self.transaction, DB::CHECK_SENTINEL).await
+        };
+        if let Ok(Err(error)) = timeout(CANCELLED_STATEMENT_TIMEOUT, check).await
+            && DB::is_sentinel_missing(&error)
+        {
+            delivery.loss = Some(Loss::Ended);
+        }
+        Ok(())
     }
 
     async fn commit(&mut self, delivery: &mut Delivery<'_>) -> sqlx::Result<()> {
@@ -74,9 +92,7 @@ impl<DB: Store> Claimed<'_, DB> {
     /// Sends the transaction's last request.
     async fn end(&mut self, delivery: &Delivery<'_>, sql: &str) -> sqlx::Result<()> {
         with_timeout(execute_checked::<DB>(&mut self.transaction, sql)).await?;
-        if !delivery.work.needs_recovery {
-            self.cleanup.condition = Condition::Clean;
-        }
+        self.cleanup.condition = delivery.work.condition.unwrap_or(Condition::Clean);
         Ok(())
     }
 
@@ -203,7 +219,7 @@ async fn has_claim<DB: Store>(connection: &mut DB::Connection, claim: NewClaim<'
 ///
 /// One row answers for all, because they share the transaction. Its token tells it from a row that another delivery has
 /// written since.
-pub(super) async fn claim_was_committed<DB: Store>(
+pub(crate) async fn claim_was_committed<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &Delivery<'_>,
     verdict: Verdict,

@@ -9,7 +9,7 @@ use tracing::Span;
 
 use super::nesting::Frame;
 use crate::claim::Claim;
-use crate::store::interface::Scope;
+use crate::store::interface::{Condition, Scope};
 use crate::store::rows::{NewClaim, NewPosition};
 use crate::store::token::random_token;
 use crate::{catalog, telemetry};
@@ -74,8 +74,8 @@ pub struct Work {
     pub(crate) decisions: Vec<Decision>,
     /// The JSON to store for replay, by the index of its message.
     pub(crate) values: BTreeMap<usize, String>,
-    /// Whether the connection may hold a setting that a rollback leaves in place.
-    pub(crate) needs_recovery: bool,
+    /// Set if ending the transaction would not leave the connection clean.
+    pub(crate) condition: Option<Condition>,
     /// Whether the batch lock was taken before the transaction began.
     pub(crate) has_batch_lock: bool,
 }

@@ -35,11 +35,9 @@ pub(crate) struct Reason {
 pub(crate) trait BatchStore: Store {
     /// The most messages that share a transaction. More would gain little, and hold their locks longer.
     const MAX_GROUP: usize = 1000;
-    /// Whether statements autocommit once the delivery's transaction has ended.
-    const AUTOCOMMITS_AFTER_END: bool = true;
-    /// Whether handlers can block each other. If so, [`share`](Self::share) limits their lock waits, to no less than
-    /// [`CONTENTION_THRESHOLD`].
-    const HAS_ROW_LOCKS: bool = true;
+    /// Whether the database outlives its connections, and lets handlers block each other. If so, [`share`](Self::share)
+    /// limits their lock waits, to no less than [`CONTENTION_THRESHOLD`].
+    const HAS_SERVER: bool = true;
     /// How many nested transactions to run the handlers in. If a handler leaves the transaction aborted, the next one's
     /// `begin()` fails, and sqlx rolls back one level too many. With none to spare, its writes would autocommit.
     const SPARE_LEVELS: usize = 0;

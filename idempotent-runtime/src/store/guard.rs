@@ -95,6 +95,9 @@ impl<DB: Store> Drop for ConnectionGuard<DB> {
 
 async fn recover_or_close<DB: Store>(mut connection: PoolConnection<DB>, cleanup: Cleanup) {
     let is_reusable = async {
+        if cleanup.condition == Condition::Unusable {
+            return false;
+        }
         if cleanup.condition != Condition::Clean && !DB::recover(&mut connection, cleanup.condition).await {
             return false;
         }

@@ -58,6 +58,8 @@ pub(crate) enum Condition {
     ClaimFailed,
     #[default]
     Unknown,
+    /// It must be closed.
+    Unusable,
 }
 
 /// Who ends the transaction or savepoint around a joined delivery.

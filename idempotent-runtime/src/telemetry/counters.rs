@@ -7,7 +7,7 @@ use metrics::{Counter, Label};
 
 use crate::claim::Claim;
 
-const OUTCOMES: [&str; 5] = ["processed", "replayed", "duplicate", "stale", "failed"];
+const OUTCOMES: [&str; 6] = ["processed", "replayed", "duplicate", "stale", "failed", "cancelled"];
 
 /// The counters of one handler in one recorder.
 #[derive(PartialEq, Eq, Hash)]
@@ -27,7 +27,8 @@ thread_local! {
 pub(super) fn count_message(claim: &Claim, outcome: &'static str) {
     let recorder = metrics::with_recorder(|recorder| std::ptr::from_ref(recorder).addr());
     let series = Series { recorder, consumer: claim.consumer, sender: claim.label };
-    if REGISTERED.with_borrow_mut(|registered| registered.insert(series)) {
+    // A delivery may be dropped while its thread ends, when the set is gone.
+    if REGISTERED.try_with(|registered| registered.borrow_mut().insert(series)) == Ok(true) {
         for outcome in OUTCOMES {
             counter(claim, outcome).increment(0);
         }

@@ -3,6 +3,7 @@
 #[cfg(feature = "metrics")]
 mod counters;
 
+use std::thread;
 use std::time::Duration;
 
 use tracing::Span;
@@ -60,23 +61,36 @@ pub(crate) fn record_outcome(span: &Span, claim: &Claim, outcome: &'static str) 
     counters::count_message(claim, outcome);
 }
 
-/// Logs a failed delivery and counts its messages.
-///
-/// `error` is `None` if the handler failed, because a handler's error type need not implement `Display`.
-pub(crate) fn record_failure(span: &Span, claims: &[Claim], error: Option<&sqlx::Error>) {
-    span.record("outcome", "failed");
-    span.record("otel.status_code", "ERROR");
-    span.record("error.type", if error.is_some() { "delivery" } else { "handler" });
-
-    span.in_scope(|| log_failure(claims, error));
-    #[cfg(feature = "metrics")]
-    for claim in claims {
-        counters::count_message(claim, "failed");
-    }
+/// Why a delivery has no outcome.
+#[derive(Clone, Copy)]
+pub(crate) enum Cause<'a> {
+    Library(&'a sqlx::Error),
+    /// The handler's error is not shown, because its type need not implement `Display`.
+    Handler,
+    Panic,
+    Cancelled,
 }
 
-fn log_failure(claims: &[Claim], error: Option<&sqlx::Error>) {
-    if let Some(Error::PredecessorFailed { index, .. }) = error.and_then(|error| Error::find(error)) {
+/// Logs a delivery that failed or was cancelled, and counts its messages.
+pub(crate) fn record_failure(span: &Span, claims: &[Claim], cause: Cause<'_>) {
+    let (outcome, error_type, error) = match cause {
+        Cause::Library(error) => ("failed", "delivery", &*describe(error)),
+        Cause::Handler => ("failed", "handler", "the handler returned an error"),
+        Cause::Panic => ("failed", "handler", "the handler panicked"),
+        Cause::Cancelled => ("cancelled", "cancelled", "the call was dropped after the handler had begun"),
+    };
+    let _entered = span.enter();
+    span.record("outcome", outcome);
+    span.record("otel.status_code", "ERROR");
+    span.record("error.type", error_type);
+    #[cfg(feature = "metrics")]
+    for claim in claims {
+        counters::count_message(claim, outcome);
+    }
+
+    if let Cause::Library(error) = cause
+        && let Some(Error::PredecessorFailed { index, .. }) = Error::find(error)
+    {
         // The message that failed has its own warning.
         tracing::debug!(target: TARGET, failed_index = index, "message held back");
         return;
@@ -90,10 +104,35 @@ fn log_failure(claims: &[Claim], error: Option<&sqlx::Error>) {
         key = message.map(|claim| claim.key.as_str()),
         entity = position.map(|position| position.entity.as_str()),
         number = position.map(|position| position.number),
-        outcome = "failed",
-        error = error.map_or_else(|| "the handler returned an error".to_owned(), describe),
-        "delivery failed"
+        outcome,
+        error,
+        "delivery {outcome}"
     );
+}
+
+/// Messages whose handler has begun. Dropping it records that their call will never return.
+pub(crate) struct InFlight<'a> {
+    span: Span,
+    claims: &'a [Claim],
+}
+
+impl<'a> InFlight<'a> {
+    pub(crate) fn new(span: &Span, claims: &'a [Claim]) -> Self {
+        Self { span: span.clone(), claims }
+    }
+
+    /// Leaves the messages to be reported with their result.
+    pub(crate) fn finish(mut self) {
+        self.claims = &[];
+    }
+}
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        if !self.claims.is_empty() {
+            record_failure(&self.span, self.claims, if thread::panicking() { Cause::Panic } else { Cause::Cancelled });
+        }
+    }
 }
 
 /// Logs why a consumer's batches use more transactions than they could.

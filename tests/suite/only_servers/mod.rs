@@ -4,6 +4,7 @@ mod batch_contention;
 mod batch_isolation;
 mod batch_refusals;
 mod batch_stalls;
+mod batch_time_limit;
 mod cancellation;
 mod claim_insert_concurrency;
 mod commit_unknown;

@@ -1,5 +1,6 @@
 //! Behaviour specific to SQLite.
 
+mod batch_time_limit;
 mod commit;
 mod connections;
 mod deferred_in_batch;

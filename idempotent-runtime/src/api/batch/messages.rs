@@ -14,16 +14,16 @@ use crate::outcome::Outcome;
 use crate::pipeline::delivery::validate;
 use crate::pipeline::nesting::reported_index;
 use crate::store::rows::PrimaryKey;
-use crate::telemetry;
+use crate::telemetry::{self, Cause};
 use crate::transient::is_transient;
 
 /// An error or a panic.
-pub(super) enum Stop<E> {
+pub(super) enum Failure<E> {
     Error(DeliveryError<E>),
     Panic(Box<dyn Any + Send>),
 }
 
-impl<E> From<sqlx::Error> for Stop<E> {
+impl<E> From<sqlx::Error> for Failure<E> {
     fn from(error: sqlx::Error) -> Self {
         Self::Error(DeliveryError::Library(error))
     }
@@ -44,7 +44,7 @@ pub(super) struct Pending<E> {
     pub(super) span: Span,
     /// It will not run, and gets this result once the messages before it have theirs. Until then, one of those may fail
     /// and hold it back.
-    pub(super) stop: Option<Stop<E>>,
+    pub(super) failure: Option<Failure<E>>,
     /// The index of the next message of the same entity, if that has to wait for this one.
     successor: Option<usize>,
 }
@@ -67,9 +67,14 @@ impl<T, E: From<sqlx::Error>> Messages<T, E> {
         let admit = |(index, claim): (usize, sqlx::Result<Claim>)| match claim {
             Ok(mut claim) => {
                 claim.index = reported_index(index);
-                let stop = validate(&claim).err().map(Stop::from);
+                let failure = validate(&claim).err().map(Failure::from);
                 (
-                    Some(Pending { span: telemetry::message_span(&claim), claim, stop, successor: successors[index] }),
+                    Some(Pending {
+                        span: telemetry::message_span(&claim),
+                        claim,
+                        failure,
+                        successor: successors[index],
+                    }),
                     None,
                 )
             }
@@ -87,12 +92,14 @@ impl<T, E: From<sqlx::Error>> Messages<T, E> {
     }
 
     /// Fails a message and the later ones of its entity. If those ran, its redelivery would be stale.
-    pub(super) fn fail(&mut self, index: usize, stop: Stop<E>) {
+    pub(super) fn fail(&mut self, index: usize, failure: Failure<E>) {
         let mut next = self.pending[index].as_ref().and_then(|message| message.successor);
-        match stop {
-            Stop::Error(error) => self.record(index, Err(error)),
-            Stop::Panic(payload) => {
-                self.pending[index] = None;
+        match failure {
+            Failure::Error(error) => self.record(index, Err(error)),
+            Failure::Panic(payload) => {
+                if let Some(Pending { span, claim, .. }) = self.pending[index].take() {
+                    telemetry::record_failure(&span, &[claim], Cause::Panic);
+                }
                 self.panic.get_or_insert(payload);
             }
         }
@@ -110,7 +117,7 @@ impl<T, E: From<sqlx::Error>> Messages<T, E> {
         if self.must_be_returned {
             for index in 0..self.pending.len() {
                 let Some(message) = &mut self.pending[index] else { continue };
-                message.stop.get_or_insert_with(|| copy_outage(&error).into());
+                message.failure.get_or_insert_with(|| copy_outage(&error).into());
             }
             return;
         }

@@ -1,5 +1,6 @@
 //! Runs a single-message handler for many messages that share a commit.
 
+mod abandoned;
 mod messages;
 mod progress;
 
@@ -10,15 +11,18 @@ use sqlx::{Pool, Transaction};
 use tokio::time::{Instant, timeout};
 use tracing::Instrument as _;
 
-use self::messages::{Group, Stop};
+use self::abandoned::confirm_rollback;
+use self::messages::{Failure, Group};
 use self::progress::Progress;
 use super::call::{Call, Codec};
 use super::process::process;
 use crate::claim::Claim;
 use crate::database::Database;
 use crate::outcome::Outcome;
-use crate::pipeline::batch::group_run::GroupRun;
+use crate::pipeline::batch::contention::Sharing;
+use crate::pipeline::batch::group_run::{GroupRun, Stop};
 use crate::pipeline::delivery::{Decision, Delivery, Mode, Verdict, Work};
+use crate::store::interface::Condition;
 use crate::telemetry;
 
 /// Runs `handler` for each new message in one transaction, and returns one result for each message, in input order.
@@ -96,7 +100,11 @@ where
         delivery.batch_lock_wait = run.lock_wait;
         let pass = Pass { group: &group, run: &mut run, codec, handler: handler.clone() };
         let call = Call::new(delivery, None);
-        let finished = process(pool, call, async move |tx, work| pass.run(tx, work).await).await;
+        let mut finished = process(pool, call, async move |tx, work| pass.run(tx, work).await).await;
+        if finished.delivery.work.condition == Some(Condition::Unusable) {
+            let confirmed = Box::pin(confirm_rollback(pool, &finished.delivery)).await;
+            finished.record_step(confirmed);
+        }
         let delivery = &finished.delivery;
         match finished.output {
             Ok(values) => progress.group_succeeded(&group, &run, delivery, values.unwrap_or_default(), codec),
@@ -105,6 +113,9 @@ where
     }
     progress.messages.into_results()
 }
+
+/// The handler's values, in order. The error is `None` if the pass stopped although nothing had failed.
+type PassResult<T, E> = Result<Vec<T>, Option<Failure<E>>>;
 
 /// What the handler's pass over a group needs.
 struct Pass<'a, T, F> {
@@ -116,51 +127,55 @@ struct Pass<'a, T, F> {
 
 impl<T, F> Pass<'_, T, F> {
     /// Prepares the transaction, calls the handlers in it, and undoes the preparation.
-    async fn run<DB, E>(mut self, transaction: &mut Transaction<'_, DB>, work: &mut Work) -> Result<Vec<T>, Stop<E>>
+    async fn run<DB, E>(mut self, transaction: &mut Transaction<'_, DB>, work: &mut Work) -> PassResult<T, E>
     where
         DB: Database,
         F: AsyncFnOnce(&mut Transaction<'_, DB>, usize) -> Result<T, E> + Clone,
     {
-        work.needs_recovery = true;
         let values = self.call_handlers(transaction, work).await;
-        let closed = self.run.close::<DB>(transaction, Verdict::of(&values)).await;
-        work.needs_recovery = closed.is_err();
+        let closed = self.run.close::<DB>(transaction, work, Verdict::of(&values)).await;
         let values = values?;
-        closed?;
+        closed.map_err(Failure::from)?;
         Ok(values)
     }
 
-    /// Calls the handler for each new message, and stops at the first failure.
-    async fn call_handlers<DB, E>(
-        &mut self,
-        transaction: &mut Transaction<'_, DB>,
-        work: &mut Work,
-    ) -> Result<Vec<T>, Stop<E>>
+    /// Calls the handler for each new message, until the pass has to stop.
+    async fn call_handlers<DB, E>(&mut self, transaction: &mut Transaction<'_, DB>, work: &mut Work) -> PassResult<T, E>
     where
         DB: Database,
         F: AsyncFnOnce(&mut Transaction<'_, DB>, usize) -> Result<T, E> + Clone,
     {
         let Self { group, run, codec, handler } = self;
-        run.open::<DB>(transaction, work).await?;
+        run.open::<DB>(transaction, work).await.map_err(Failure::from)?;
+        if run.stop.is_some() {
+            return Err(None);
+        }
         let mut values = Vec::new();
         for (offset, &index) in group.indexes.iter().enumerate() {
             if work.decisions[offset] != Decision::Run {
                 continue;
             }
+            run.started.push(offset);
             let start = Instant::now();
             let handler = handler.clone();
             // Boxed, because a debug build would copy a large body's future on the stack for each function around it.
             let call = Box::pin(async { handler(transaction, index).await }).instrument(group.spans[offset].clone());
-            let result = match timeout(run.time_limit(), AssertUnwindSafe(call).catch_unwind()).await {
-                Ok(Ok(result)) => Codec::keep_value(*codec, result, work, offset).map_err(Stop::Error),
-                Ok(Err(payload)) => Err(Stop::Panic(payload)),
-                Err(_) => Err(run.lost().into()),
-            };
+            let returned = timeout(run.time_limit(), AssertUnwindSafe(call).catch_unwind()).await;
             telemetry::record_handler_time(group.claims[offset].consumer, start.elapsed());
+            let result = match returned {
+                Ok(Ok(result)) => Codec::keep_value(*codec, result, work, offset).map_err(Failure::Error),
+                Ok(Err(payload)) => Err(Failure::Panic(payload)),
+                Err(_) => {
+                    run.stop = Some(Stop::Cancelled);
+                    return Err(None);
+                }
+            };
 
-            let ended = run.end_message::<DB>(transaction, offset, start, Verdict::of(&result)).await;
+            run.stop = run.examine::<DB>(transaction, start, Verdict::of(&result)).await;
             values.push(result?);
-            ended?;
+            if run.stop.is_some() && run.sharing != Sharing::Alone {
+                return Err(None);
+            }
         }
         Ok(values)
     }

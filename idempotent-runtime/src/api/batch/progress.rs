@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use sqlx::Pool;
 
-use super::messages::{Group, Messages, Stop};
+use super::messages::{Failure, Group, Messages};
 use crate::api::call::{Codec, DeliveryError};
 use crate::api::report::skipped_outcome;
 use crate::claim::Claim;
@@ -54,8 +54,10 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
     pub(super) fn next_group(&mut self) -> Option<(Group, GroupRun)> {
         let (consumer, isolation) = loop {
             if let Some(message) = self.messages.pending.get_mut(self.next)? {
-                let Some(stop) = message.stop.take() else { break (message.claim.consumer, message.claim.isolation) };
-                self.messages.fail(self.next, stop);
+                let Some(failure) = message.failure.take() else {
+                    break (message.claim.consumer, message.claim.isolation);
+                };
+                self.messages.fail(self.next, failure);
             }
             self.next += 1;
         };
@@ -66,7 +68,7 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
         let mut group = Group::default();
         for index in self.next..end {
             let Some(message) = &self.messages.pending[index] else { continue };
-            if message.stop.is_some() || message.claim.isolation != isolation {
+            if message.failure.is_some() || message.claim.isolation != isolation {
                 break;
             }
             let claim = message.claim.clone();
@@ -77,7 +79,7 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
         if group.indexes != self.repeated {
             self.repeats = 0;
         }
-        let run = GroupRun::new(consumer, group.indexes.len(), self.repeats, contention);
+        let run = GroupRun::new(group.indexes.len(), self.repeats, contention);
         Some((group, run))
     }
 
@@ -110,7 +112,7 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
         group: &Group,
         run: &GroupRun,
         delivery: &Delivery<'_>,
-        error: DeliveryError<Stop<E>>,
+        error: DeliveryError<Option<Failure<E>>>,
     ) {
         let own_error = error.as_library_error();
         let ending = run.ending::<DB>(delivery, own_error);
@@ -120,7 +122,7 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
         if let Some(index) = self.provisional.take()
             && let Some(message) = &mut self.messages.pending[index]
         {
-            message.stop = None;
+            message.failure = None;
         }
         match (next_step(run.sharing, ending, self.repeats), error) {
             (Step::Repeat, _) => {
@@ -146,7 +148,15 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
                 self.plan.split(&group.indexes, Some(offset));
                 self.provisional = (step == Step::ReportProvisionally).then_some(group.indexes[offset]);
                 if let Some(message) = &mut self.messages.pending[group.indexes[offset]] {
-                    message.stop = Some(error.into_inner());
+                    message.failure = Some(match error {
+                        DeliveryError::Library(error) => error.into(),
+                        DeliveryError::Handler(Some(failure)) => failure,
+                        // The handler has no error of its own, although its work is gone.
+                        DeliveryError::Handler(None) => {
+                            let consumer = message.claim.consumer;
+                            sqlx::Error::from(Error::TransactionLost { consumer, claim_kept: false }).into()
+                        }
+                    });
                 }
             }
             (Step::FailExposed(count), _) => {

@@ -36,10 +36,12 @@ pub(crate) enum Sharing {
 
 /// What the batches of one consumer on one pool have learned about sharing.
 #[derive(Clone)]
-pub(crate) struct Contention(Arc<Mutex<State>>);
+pub(crate) struct Contention {
+    pub(super) consumer: &'static str,
+    history: Arc<Mutex<History>>,
+}
 
-struct State {
-    consumer: &'static str,
+struct History {
     /// The fastest successful run of the handler, which shows how long it takes when nothing blocks it.
     fastest: Option<Duration>,
     in_turns_until: Instant,
@@ -54,27 +56,25 @@ struct State {
 impl Contention {
     pub(crate) fn of<DB: sqlx::Database>(pool: &Pool<DB>, consumer: &'static str) -> Self {
         let now = Instant::now();
-        let unrestricted = || {
-            Self(Arc::new(Mutex::new(State {
-                consumer,
-                fastest: None,
-                in_turns_until: now,
-                alone_until: now,
-                checking: Checking::AfterAll,
-                count_interval: 1,
-                group_size: usize::MAX,
-                reported: Vec::new(),
-            })))
+        let history = History {
+            fastest: None,
+            in_turns_until: now,
+            alone_until: now,
+            checking: Checking::AfterAll,
+            count_interval: 1,
+            group_size: usize::MAX,
+            reported: Vec::new(),
         };
+        let unrestricted = || Self { consumer, history: Arc::new(Mutex::new(history)) };
         with_state(pool, |state| state.contention.entry(consumer).or_insert_with(unrestricted).clone())
     }
 
     /// Returns what the consumer's messages may do now.
     pub(crate) fn sharing(&self) -> Sharing {
-        let (state, now) = (self.state(), Instant::now());
-        if now >= state.in_turns_until {
+        let (history, now) = (self.history(), Instant::now());
+        if now >= history.in_turns_until {
             Sharing::Concurrent
-        } else if now >= state.alone_until && state.fastest.unwrap_or_default() < SAVING_PER_MESSAGE {
+        } else if now >= history.alone_until && history.fastest.unwrap_or_default() < SAVING_PER_MESSAGE {
             Sharing::InTurns
         } else {
             Sharing::Alone
@@ -83,59 +83,59 @@ impl Contention {
 
     /// Returns how many messages may share a transaction now.
     pub(crate) fn group_size(&self) -> usize {
-        if self.sharing() == Sharing::Alone { 1 } else { self.state().group_size }
+        if self.sharing() == Sharing::Alone { 1 } else { self.history().group_size }
     }
 
     /// Limits the size of later groups. They keep at least two messages, since only a shared run measures it again.
     pub(super) fn set_group_size(&self, size: usize) {
-        self.state().group_size = size.max(2);
+        self.history().group_size = size.max(2);
     }
 
     pub(super) fn count_interval(&self) -> usize {
-        self.state().count_interval
+        self.history().count_interval
     }
 
     pub(super) fn count_less_often(&self) {
-        let mut state = self.state();
-        state.count_interval = MAX_COUNT_INTERVAL.min(state.count_interval * 2);
+        let mut history = self.history();
+        history.count_interval = MAX_COUNT_INTERVAL.min(history.count_interval * 2);
     }
 
     pub(super) fn checking(&self) -> Checking {
-        self.state().checking
+        self.history().checking
     }
 
     /// Records that the consumer's handler does something that the check of a whole group rejects.
     pub(super) fn check_after_each(&self) {
-        self.state().checking = Checking::AfterEach;
+        self.history().checking = Checking::AfterEach;
     }
 
     pub(super) fn record_handler_time(&self, time: Duration) {
-        let mut state = self.state();
-        state.fastest = Some(state.fastest.map_or(time, |fastest| fastest.min(time)));
+        let mut history = self.history();
+        history.fastest = Some(history.fastest.map_or(time, |fastest| fastest.min(time)));
     }
 
     /// Restricts later groups, because a group of `messages` met contention after `elapsed`.
     pub(super) fn restrict(&self, sharing: Sharing, messages: u32, elapsed: Duration) {
-        let mut state = self.state();
+        let mut history = self.history();
         // Even if this group gave up early, the one that won blocks others for its whole length.
-        let cost = elapsed.max(state.fastest.unwrap_or_default() * messages);
+        let cost = elapsed.max(history.fastest.unwrap_or_default() * messages);
         let until = Instant::now() + (cost * RESTRICTION_FACTOR).clamp(MIN_RESTRICTION, MAX_RESTRICTION);
-        state.in_turns_until = state.in_turns_until.max(until);
+        history.in_turns_until = history.in_turns_until.max(until);
         if sharing == Sharing::Alone {
-            state.alone_until = state.alone_until.max(until);
+            history.alone_until = history.alone_until.max(until);
         }
     }
 
     /// Logs why the consumer's messages share less, unless that reason has been logged.
     pub(super) fn report(&self, reason: Reason, error: Option<&str>) {
-        let mut state = self.state();
-        if !state.reported.contains(&reason) {
-            state.reported.push(reason);
-            telemetry::log_less_sharing(state.consumer, reason.cause, reason.remedy, error);
+        let mut history = self.history();
+        if !history.reported.contains(&reason) {
+            history.reported.push(reason);
+            telemetry::log_less_sharing(self.consumer, reason.cause, reason.remedy, error);
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -6,7 +6,7 @@
 //! | module | job |
 //! |---|---|
 //! | `plan` | which messages form the next group |
-//! | `group_run` | keeps the messages of a group apart, and records what happened |
+//! | `group_run` | keeps the messages of a group apart, and records why it stopped |
 //! | `recovery` | what follows a failed group |
 //! | `contention` | makes batches that block each other take turns, or stop sharing |
 //! | `subtransactions` | how many messages fit PostgreSQL's limit |

@@ -12,7 +12,7 @@ const LIMIT: usize = 48;
 const PLANNED: usize = 32;
 
 /// The subtransactions that the first `messages` of a group have used.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Usage {
     pub(super) subtransactions: usize,
     pub(super) messages: usize,

@@ -15,7 +15,6 @@ const LIMIT_WAIT: &str = "SET @idempotent_batch_wait = @@innodb_lock_wait_timeou
 const RESTORE_WAIT: &str = "SET innodb_lock_wait_timeout = @idempotent_batch_wait";
 
 impl BatchStore for MySql {
-    const AUTOCOMMITS_AFTER_END: bool = false;
     const UNLOCK: Option<&str> = Some("DO release_lock(@idempotent_lock)");
 
     /// Lock names are global to the server, and at most 64 characters long. MySQL waits in whole seconds.

@@ -15,7 +15,7 @@ const DEFERRED_FOREIGN_KEY: Reason = Reason {
 impl BatchStore for Sqlite {
     // Each commit writes every index page that it touched, so with random keys many commits cost much more than one.
     const MAX_GROUP: usize = 100_000;
-    const HAS_ROW_LOCKS: bool = false;
+    const HAS_SERVER: bool = false;
 
     async fn share(connection: &mut SqliteConnection, _checking: Checking) -> sqlx::Result<Result<Boundaries, Reason>> {
         let schemas: Vec<String> =

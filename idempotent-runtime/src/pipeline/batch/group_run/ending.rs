@@ -2,7 +2,7 @@
 
 use sqlx::error::ErrorKind;
 
-use super::{GroupRun, Obstacle};
+use super::{GroupRun, Stop};
 use crate::error::Error;
 use crate::pipeline::batch::contention::Sharing;
 use crate::pipeline::batch::recovery::Ending;
@@ -23,32 +23,30 @@ impl GroupRun {
             _ if self.started.is_empty() && error.is_some_and(blames_no_message::<DB>) => return Ending::Refused,
             _ => {}
         }
+        let is_alone = self.sharing == Sharing::Alone;
         let has_ended_early = delivery.loss == Some(Loss::Ended);
+        let ignored_the_end = is_alone && error.is_some();
+        let may_have_written = has_ended_early && (!DB::DEADLOCK_ENDS_TRANSACTION || ignored_the_end);
+        let was_aborted_alone = is_alone && delivery.loss == Some(Loss::Aborted);
         let exposed = self.started.len() - self.contained;
-        let ignored_the_end = self.sharing == Sharing::Alone && error.is_some();
-        if self.was_ended_by_sqlx || (has_ended_early && (DB::AUTOCOMMITS_AFTER_END || ignored_the_end)) {
-            return if exposed == 0 { Ending::RolledBack } else { Ending::EndedEarly { exposed } };
-        }
-        if self.was_undone {
-            return Ending::Undone;
-        }
-        let is_contended = self.obstacle.is_some() || self.contention.sharing() != Sharing::Concurrent;
-        match (self.obstacle, self.sharing) {
-            // Where nothing autocommits, an early end is how the database resolves a deadlock.
+        match self.stop {
+            Some(Stop::EndedBySqlx) => Ending::EndedEarly { exposed: 1 },
+            _ if may_have_written && exposed > 0 => Ending::EndedEarly { exposed },
+            _ if may_have_written => Ending::RolledBack,
+            Some(Stop::Undone) => Ending::Undone,
+            // This is how the database resolves a deadlock, and nothing has autocommitted since.
             _ if has_ended_early => Ending::Conflict,
-            (None | Some(Obstacle::Blocked), Sharing::Alone)
-                if is_contended && delivery.loss == Some(Loss::Aborted) =>
-            {
-                Ending::PossibleDeadlock
-            }
-            (Some(Obstacle::Blocked), Sharing::Alone) | (None | Some(Obstacle::Broken), _) => Ending::RolledBack,
-            (Some(_), _) => Ending::Conflict,
+            Some(Stop::Cancelled | Stop::Restricted) => Ending::Conflict,
+            Some(Stop::Blocked) if !is_alone => Ending::Conflict,
+            Some(Stop::Blocked) if was_aborted_alone => Ending::PossibleDeadlock,
+            None if was_aborted_alone && self.contention.sharing() != Sharing::Concurrent => Ending::PossibleDeadlock,
+            None | Some(Stop::Failed | Stop::Blocked | Stop::Broken) => Ending::RolledBack,
         }
     }
 
     /// Returns the offset of the message that is most likely to have caused a failure.
     pub(crate) fn suspect(&self, delivery: &Delivery<'_>) -> Option<usize> {
-        self.suspect.or(delivery.rejected)
+        self.stop.and(self.started.last().copied()).or(delivery.rejected)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Keeps the messages of a group apart, and records what happened to their transaction.
+//! Keeps the messages of a group apart, and records why the pass over them stopped.
 
 mod ending;
 
@@ -12,12 +12,12 @@ use super::contention::{Contention, SAVING_PER_MESSAGE, Sharing};
 use super::reasons;
 use super::recovery::MAX_CONFLICTS;
 use super::subtransactions::Usage;
-use crate::error::Error;
 use crate::pipeline::commit::drain;
 use crate::pipeline::delivery::{Verdict, Work};
 use crate::pipeline::nesting::count_joins;
 use crate::store::batch::{BatchStore, Boundaries, CONTENTION_THRESHOLD, Checking, Reason};
 use crate::store::errors::ErrorClass;
+use crate::store::interface::Condition;
 use crate::store::request::{execute, expect_reply, fetch_last_value};
 use crate::store::timeout::{MAX_LOCK_WAIT, with_timeout};
 
@@ -27,7 +27,6 @@ const TIME_LIMIT: Duration = Duration::from_secs(2);
 
 /// One pass of the handler over a group. A message that runs alone gets the transaction of a single delivery.
 pub(crate) struct GroupRun {
-    consumer: &'static str,
     pub(crate) sharing: Sharing,
     messages: u32,
     /// How long to wait for the batch lock, if the group takes it.
@@ -36,37 +35,41 @@ pub(crate) struct GroupRun {
     checking: Checking,
     /// Set once the transaction is prepared for several messages.
     boundaries: Option<Boundaries>,
-    obstacle: Option<Obstacle>,
     /// The offsets in the group of the messages that the handler was called for.
     pub(crate) started: Vec<usize>,
     /// How many of those are known to have written nothing outside the transaction.
     contained: usize,
-    /// How many had run when their open savepoints were last counted, and that count.
-    counted: usize,
-    savepoints: usize,
-    /// Whether sqlx rolled the transaction back under a handler.
-    was_ended_by_sqlx: bool,
-    /// Whether sqlx rolled back only spare levels, under a handler that then returned `Ok`.
-    was_undone: bool,
-    /// The offset of the message at which the pass stopped.
-    suspect: Option<usize>,
+    /// The open savepoints when they were last counted.
+    counted: Usage,
+    /// `None` if the pass never began, or went through.
+    pub(crate) stop: Option<Stop>,
     start: Instant,
 }
 
-/// A reason to stop sharing a transaction other than a handler's error.
+/// Why a pass stopped: at the last message that started, or before the first.
+///
+/// A message that runs alone is not stopped, and commits if it can. Its `Stop` only explains a failure.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Obstacle {
-    /// A handler was slow. Even if it succeeded, it may have caught a lock timeout that it would not have got alone.
+pub(crate) enum Stop {
+    /// The handler failed, or the check after it did.
+    Failed,
+    /// The handler was slow. Even if it succeeded, it may have caught a lock timeout that it would not have got alone.
     Blocked,
+    /// The handler ran into the time limit.
+    Cancelled,
     /// The consumer's groups must now be smaller or better checked than this one, or its turn did not come.
     Restricted,
     /// The connection is dead, or sqlx can no longer read its replies.
     Broken,
+    /// sqlx rolled the transaction back under the handler.
+    EndedBySqlx,
+    /// sqlx rolled back only spare levels, and the handler then returned `Ok`.
+    Undone,
 }
 
 impl GroupRun {
     /// `repeats` says how often these messages have been repeated already.
-    pub(crate) fn new(consumer: &'static str, messages: usize, repeats: u32, contention: Contention) -> Self {
+    pub(crate) fn new(messages: usize, repeats: u32, contention: Contention) -> Self {
         let messages = u32::try_from(messages).unwrap_or(u32::MAX);
         let (sharing, lock_wait) = match (messages, contention.sharing()) {
             // A message that has lost a deadlock waits for a turn, so that it does not lose to the next batch too.
@@ -75,26 +78,21 @@ impl GroupRun {
             _ => (Sharing::InTurns, Some(MAX_LOCK_WAIT.min(CONTENTION_THRESHOLD + SAVING_PER_MESSAGE * messages))),
         };
         Self {
-            consumer,
             sharing,
             messages,
             lock_wait,
             checking: contention.checking(),
             contention,
             boundaries: None,
-            obstacle: None,
             started: Vec::new(),
             contained: 0,
-            counted: 0,
-            savepoints: 0,
-            was_ended_by_sqlx: false,
-            was_undone: false,
-            suspect: None,
+            counted: Usage::default(),
+            stop: None,
             start: Instant::now(),
         }
     }
 
-    /// Prepares the transaction for the group.
+    /// Prepares the transaction for the group. A restriction stops the pass without an error.
     pub(crate) async fn open<DB: BatchStore>(
         &mut self,
         connection: &mut DB::Connection,
@@ -105,15 +103,15 @@ impl GroupRun {
             Ok(Err(reason)) => (reason, None),
             Err(sqlx::Error::Database(error)) => (reasons::REFUSED, Some(error.to_string())),
             Err(error) => {
-                self.obstacle = Some(Obstacle::Broken);
+                self.stop = Some(Stop::Broken);
                 return Err(error);
             }
         };
         if self.sharing != Sharing::Alone {
             self.stop_sharing(reason, error.as_deref());
         }
-        self.obstacle = Some(Obstacle::Restricted);
-        Err(self.lost())
+        self.stop = Some(Stop::Restricted);
+        Ok(())
     }
 
     async fn prepare<DB: BatchStore>(
@@ -124,7 +122,7 @@ impl GroupRun {
         let may_run = match self.lock_wait {
             None => true,
             Some(_) if DB::UNLOCK.is_some() => work.has_batch_lock,
-            Some(wait) => DB::lock(connection, self.consumer, wait).await?,
+            Some(wait) => DB::lock(connection, self.contention.consumer, wait).await?,
         };
         if !may_run {
             return Ok(Err(reasons::CONTENTION));
@@ -143,69 +141,68 @@ impl GroupRun {
         if self.sharing == Sharing::Alone { Duration::MAX } else { TIME_LIMIT }
     }
 
-    /// Records a handler that began at `start` and has returned. Fails if the transaction is unfit for the next one.
-    pub(crate) async fn end_message<DB: BatchStore>(
+    /// Examines the transaction after a handler that began at `start` has returned, and says why no other may follow.
+    pub(crate) async fn examine<DB: BatchStore>(
         &mut self,
         connection: &mut DB::Connection,
-        offset: usize,
         start: Instant,
         verdict: Verdict,
-    ) -> sqlx::Result<()> {
-        self.started.push(offset);
-        self.was_ended_by_sqlx = !connection.is_in_transaction();
+    ) -> Option<Stop> {
         if verdict == Verdict::Commit {
             self.contention.record_handler_time(start.elapsed());
         }
-        let is_alone = self.sharing == Sharing::Alone;
-        let was_cancelled = start.elapsed() >= self.time_limit();
-        let checked = if is_alone { Ok(()) } else { with_timeout(self.check::<DB>(connection, verdict)).await };
-        if was_cancelled {
-            self.stop_sharing(reasons::SLOW_BODY, None);
+        let is_shared = self.sharing != Sharing::Alone;
+        let stop = if !connection.is_in_transaction() {
+            Some(Stop::EndedBySqlx)
+        } else if is_shared {
+            match with_timeout(self.check::<DB>(connection, verdict)).await {
+                Ok(stop) => stop,
+                Err(sqlx::Error::Database(_)) => Some(Stop::Failed),
+                Err(_) => Some(Stop::Broken),
+            }
+        } else {
+            None
+        };
+        // Other transactions may be the cause of a plain failure, and they can stop a handler that succeeded.
+        match stop {
+            None | Some(Stop::Failed) if DB::HAS_SERVER && start.elapsed() >= CONTENTION_THRESHOLD => {
+                Some(Stop::Blocked)
+            }
+            None | Some(Stop::Failed) if is_shared && self.must_give_way::<DB>() => Some(Stop::Restricted),
+            stop => stop,
         }
-        if checked.as_ref().is_err_and(|error| error.as_database_error().is_none()) {
-            self.obstacle = Some(Obstacle::Broken);
-        } else if DB::HAS_ROW_LOCKS && start.elapsed() >= CONTENTION_THRESHOLD && !was_cancelled {
-            self.obstacle = Some(Obstacle::Blocked);
-        } else if !is_alone && self.must_give_way::<DB>() {
-            self.obstacle = Some(Obstacle::Restricted);
-        }
-        if is_alone || (checked.is_ok() && self.obstacle.is_none() && verdict == Verdict::Commit) {
-            return Ok(());
-        }
-        self.suspect = Some(offset);
-        Err(self.lost())
     }
 
-    async fn check<DB: BatchStore>(&mut self, connection: &mut DB::Connection, verdict: Verdict) -> sqlx::Result<()> {
+    async fn check<DB: BatchStore>(
+        &mut self,
+        connection: &mut DB::Connection,
+        verdict: Verdict,
+    ) -> sqlx::Result<Option<Stop>> {
         let pending = drain(connection).await;
-        if self.was_ended_by_sqlx {
-            self.contained = self.started.len() - 1;
-            return Err(self.lost());
-        }
         let levels = nested_levels::<DB>(connection);
         if DB::SPARE_LEVELS > 0 && levels != DB::SPARE_LEVELS {
-            self.was_undone = levels < DB::SPARE_LEVELS && verdict == Verdict::Commit;
-            return Err(self.lost());
+            let is_undone = levels < DB::SPARE_LEVELS && verdict == Verdict::Commit;
+            return Ok(Some(if is_undone { Stop::Undone } else { Stop::Failed }));
         }
         pending?;
         if verdict == Verdict::RollBack {
-            return Ok(());
+            return Ok(Some(Stop::Failed));
         }
 
         let after_each = self.boundaries.as_ref().and_then(|boundaries| boundaries.after_each.as_deref());
         if let Some(count) = DB::COUNT_SAVEPOINTS.filter(|_| self.is_count_due()) {
             let sql = format!("{}; {count}", after_each.unwrap_or_default());
             let reply = fetch_last_value::<DB>(connection, &sql).await?;
-            self.savepoints = reply.parse().map_err(|_| sqlx::Error::Protocol("expected a count".to_owned()))?;
-            self.counted = self.started.len();
-            if self.savepoints == 0 { self.contention.count_less_often() } else { self.contention.check_after_each() }
+            let savepoints = reply.parse().map_err(|_| sqlx::Error::Protocol("expected a count".to_owned()))?;
+            self.counted = Usage { subtransactions: savepoints, messages: self.started.len() };
+            if savepoints == 0 { self.contention.count_less_often() } else { self.contention.check_after_each() }
         } else if let Some(sql) = after_each {
             execute::<DB>(connection, sql).await?;
         }
         if after_each.is_some() {
             self.contained = self.started.len();
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Unless the handler is known to leave savepoints, they are counted only now and then. The group's own check finds
@@ -213,11 +210,11 @@ impl GroupRun {
     fn is_count_due(&self) -> bool {
         let has_more = self.started.len() < self.messages as usize;
         self.checking == Checking::AfterEach
-            || (has_more && self.started.len() - self.counted >= self.contention.count_interval())
+            || (has_more && self.started.len() - self.counted.messages >= self.contention.count_interval())
     }
 
     fn usage(&self) -> Usage {
-        Usage { subtransactions: self.savepoints + count_joins(), messages: self.started.len() }
+        Usage { subtransactions: self.counted.subtransactions + count_joins(), messages: self.started.len() }
     }
 
     /// Returns whether the group must end and run again, in the way that the consumer's groups now have to.
@@ -232,21 +229,35 @@ impl GroupRun {
             return true;
         }
         // If other workers have stopped sharing, this group's locks would hold them all up.
-        self.contention.sharing() == Sharing::Alone || (self.savepoints > 0 && self.checking == Checking::AfterAll)
+        self.contention.sharing() == Sharing::Alone
+            || (self.counted.subtransactions > 0 && self.checking == Checking::AfterAll)
     }
 
-    /// Undoes [`open`](Self::open). Fails if the transaction must not commit, or if the connection needs recovery.
+    /// Undoes [`open`](Self::open), and records what the connection needs. Fails if the transaction must not commit.
     pub(crate) async fn close<DB: BatchStore>(
         &self,
         connection: &mut DB::Connection,
+        work: &mut Work,
         verdict: Verdict,
     ) -> sqlx::Result<()> {
-        if self.obstacle == Some(Obstacle::Broken) {
-            return Err(self.lost());
+        work.condition = Some(Condition::Unknown);
+        match self.stop {
+            Some(Stop::Broken) => {}
+            // The handler may have left a lock, a setting or half of a reply. SQLite's connection may hold the database.
+            Some(Stop::Cancelled) if DB::HAS_SERVER => work.condition = Some(Condition::Unusable),
+            _ if self.sharing == Sharing::Alone => work.condition = None,
+            // Otherwise the errors of unread replies would pass for that of the rollback.
+            Some(Stop::EndedBySqlx) => with_timeout(drain(connection)).await?,
+            _ => {
+                self.restore::<DB>(connection, verdict).await?;
+                work.condition = None;
+            }
         }
-        if self.sharing == Sharing::Alone {
-            return Ok(());
-        }
+        Ok(())
+    }
+
+    /// Restores the settings, and ends the spare levels.
+    async fn restore<DB: BatchStore>(&self, connection: &mut DB::Connection, verdict: Verdict) -> sqlx::Result<()> {
         // A transaction that needs spare levels may be aborted by now. Its rollback does the work of `after_all`.
         let needs_after_all = verdict == Verdict::Commit || DB::SPARE_LEVELS == 0;
         let result = if needs_after_all { with_timeout(self.send_after_all::<DB>(connection)).await } else { Ok(()) };
@@ -284,11 +295,13 @@ impl GroupRun {
 
     /// Restricts the consumer's next groups, after `conflicts` groups in a row have ended in a conflict.
     pub(crate) fn restrict_sharing(&self, conflicts: u32) {
-        if self.obstacle == Some(Obstacle::Restricted) {
-            return;
+        match self.stop {
+            Some(Stop::Restricted) => return,
+            Some(Stop::Cancelled) => return self.stop_sharing(reasons::SLOW_BODY, None),
+            _ => {}
         }
         let sharing = if conflicts >= MAX_CONFLICTS { Sharing::Alone } else { Sharing::InTurns };
-        tracing::debug!(consumer = self.consumer, ?sharing, "restricting shared transactions");
+        tracing::debug!(consumer = self.contention.consumer, ?sharing, "restricting shared transactions");
         self.contention.restrict(sharing, self.messages, self.start.elapsed());
         if self.contention.sharing() == Sharing::Alone {
             self.contention.report(reasons::CONTENTION, None);
@@ -299,10 +312,6 @@ impl GroupRun {
     pub(crate) fn stop_sharing(&self, reason: Reason, error: Option<&str>) {
         self.contention.restrict(Sharing::Alone, self.messages, self.start.elapsed());
         self.contention.report(reason, error);
-    }
-
-    pub(crate) fn lost(&self) -> sqlx::Error {
-        Error::TransactionLost { consumer: self.consumer, claim_kept: false }.into()
     }
 }
 

@@ -1,0 +1,115 @@
+//! A body that the library cancels after two seconds leaves nothing behind, and costs no message its result.
+
+use std::cell::Cell;
+use std::future::pending;
+use std::time::Duration;
+
+use idempotent_runtime::{Claim, Disposition, Outcome, deliver_batch};
+use servers::{Cut, Proxy, eventually};
+use sqlx::pool::PoolOptions;
+use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Pool};
+use tokio::time::timeout;
+
+use crate::Db;
+use crate::suite::batch::labels;
+use crate::suite::harness::{Tx, World, claim, record};
+
+const IS_POSTGRES: bool = matches!(<Db as sqlx::Database>::NAME.as_bytes(), b"PostgreSQL");
+const SLEEP: &str = if IS_POSTGRES { "pg_sleep" } else { "sleep" };
+
+/// Delivers three messages that do not wait for other deliveries. The first run of the last one also does `stall`.
+async fn deliver_stalling(
+    pool: &Pool<Db>,
+    stall: impl AsyncFn(&mut Tx<'_>) -> sqlx::Result<()>,
+) -> Vec<sqlx::Result<Outcome<()>>> {
+    let claims = (0..3).map(|index| Ok(Claim::new("tests", index)?.wait(Duration::ZERO)));
+    let has_stalled = Cell::new(false);
+    let batch = deliver_batch(pool, claims, async |tx, index| {
+        record(tx, "m").await?;
+        if index == 2 && !has_stalled.replace(true) { stall(tx).await } else { Ok(()) }
+    });
+    // Less than the minute for which the library waits for a reply.
+    timeout(Duration::from_secs(40), Box::pin(batch)).await.expect("the batch stalled").unwrap()
+}
+
+async fn assert_all_processed(world: &World, results: &[sqlx::Result<Outcome<()>>]) {
+    assert_eq!(labels(results), ["processed"; 3], "{results:?}");
+    assert_eq!((world.effects().await, world.claims().await), (3, 3));
+}
+
+#[tokio::test]
+async fn the_session_locks_of_a_cancelled_body_are_released() {
+    let try_lock = if IS_POSTGRES {
+        "SELECT pg_try_advisory_lock(1)::int::bigint"
+    } else {
+        "SELECT CAST(get_lock(database(), 0) AS SIGNED)"
+    };
+    let world = World::with(PoolOptions::new().max_connections(1)).await;
+    let results = deliver_stalling(&world.pool, async |tx| {
+        assert_eq!(sqlx::query_scalar::<_, i64>(try_lock).fetch_one(&mut **tx).await?, 1);
+        pending().await
+    });
+    assert_all_processed(&world, &results.await).await;
+    world.assert_pool_is_healthy("after a cancelled body").await;
+    assert_eq!(world.number(try_lock).await, 1, "a pooled connection holds the lock");
+}
+
+/// The rows are larger than the server's buffer, so that it pauses in the middle of each.
+#[tokio::test]
+async fn a_body_is_cancelled_while_it_reads_rows() {
+    let world = World::new().await;
+    world.run("CREATE TABLE numbers (n int); INSERT INTO numbers VALUES (1), (2), (3), (4), (5), (6), (7), (8)").await;
+    let slow_rows = format!("SELECT n, repeat('x', 10000), repeat('y', 10000), {SLEEP}(0.3) FROM numbers");
+    let results = deliver_stalling(&world.pool, async |tx| tx.fetch_all(AssertSqlSafe(&*slow_rows)).await.map(drop));
+    assert_all_processed(&world, &results.await).await;
+    world.assert_pool_is_healthy("after a cancelled body").await;
+}
+
+/// The server holds the claims until the statement ends, although its connection has been closed.
+#[tokio::test]
+async fn a_statement_that_outlasts_its_connection_does_not_make_messages_in_progress() {
+    let world = World::new().await;
+    let sleep = format!("SELECT {SLEEP}(4)");
+    let results = deliver_stalling(&world.pool, async |tx| tx.execute(AssertSqlSafe(&*sleep)).await.map(drop));
+    assert_all_processed(&world, &results.await).await;
+}
+
+#[tokio::test]
+async fn claims_that_a_cancelled_body_committed_do_not_pass_for_duplicates() {
+    let commit_and_stall = async |statement: &str| {
+        let world = World::new().await;
+        let results = deliver_stalling(&world.pool, async |tx| {
+            tx.execute("COMMIT").await?;
+            tx.execute(AssertSqlSafe(statement)).await?;
+            pending().await
+        });
+        let results = results.await;
+        assert_eq!(labels(&results), ["TransactionLost"; 3], "{statement}");
+        for result in results {
+            assert_eq!(Disposition::of(&result.unwrap_err()), Disposition::DeadLetter, "{statement}");
+        }
+    };
+    let sleep = format!("SELECT {SLEEP}(4)");
+    tokio::join!(Box::pin(commit_and_stall("SELECT 1")), Box::pin(commit_and_stall(&sleep)));
+}
+
+/// sqlx answers the cancelled `begin()` with a rollback, on MySQL of the whole transaction.
+#[tokio::test]
+async fn a_connection_that_goes_silent_at_a_nested_begin_fails_no_message() {
+    let world = World::new().await;
+    let proxy = Proxy::start(world.database.direct_url()).await;
+    let pool = Pool::<Db>::connect(proxy.url()).await.unwrap();
+    let session = Cell::new(None);
+    let results = deliver_stalling(&pool, async |tx| {
+        session.set(Some(sqlx::query_scalar(crate::SESSION).fetch_one(&mut **tx).await?));
+        proxy.cut(Cut::Silent("SAVEPOINT _sqlx"));
+        tx.begin().await?.commit().await
+    });
+    let server_gives_up = async {
+        eventually("the connection is silent", async || session.get().is_some() && !proxy.is_waiting()).await;
+        world.run(&crate::kill(session.get().unwrap())).await;
+    };
+    let (results, ()) = tokio::join!(results, server_gives_up);
+    assert_all_processed(&world, &results).await;
+    assert!(claim("next").insert(&mut pool.begin().await.unwrap()).await.unwrap());
+}

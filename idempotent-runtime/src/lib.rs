@@ -113,6 +113,7 @@ mod database;
 mod disposition;
 mod error;
 pub mod guide;
+mod handler;
 mod key;
 mod options;
 mod outcome;

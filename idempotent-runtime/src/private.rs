@@ -35,9 +35,10 @@ pub use crate::api::process::{process, process_joined};
 #[cfg(feature = "replay")]
 pub use crate::api::replay::replay_batch;
 pub use crate::api::report::{report_each, report_single};
-pub use crate::catalog::{Handler, IDEMPOTENT_RUNTIME_CATALOG, Registration};
+pub use crate::catalog::{IDEMPOTENT_RUNTIME_CATALOG, Registration};
 use crate::claim::Claim;
 pub use crate::database::Joinable;
+pub use crate::handler::Handler;
 use crate::key::KeyPart;
 pub use crate::key::{FingerprintPart, Part};
 use crate::outcome::{Batch, Outcome};

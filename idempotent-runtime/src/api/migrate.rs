@@ -11,7 +11,7 @@ use crate::database::Database;
 use crate::store::guard::{ConnectionGuard, read};
 use crate::store::interface::Server;
 use crate::store::request::{execute, fetch_text};
-use crate::store::schema::tables::{SchemaMismatch, State, Tables, not_migrated};
+use crate::store::schema::tables::{SchemaMismatch, TableState, Tables, not_migrated};
 use crate::store::schema::watchdog::while_active;
 use crate::store::timeout::with_timeout;
 
@@ -146,7 +146,7 @@ async fn try_migrate<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) -> sql
             );
             Ok(())
         }
-        Err(sqlx::Error::Database(error)) if tables.any(&State::Format1) && !DB::is_contention(&*error) => {
+        Err(sqlx::Error::Database(error)) if tables.any(&TableState::Format1) && !DB::is_contention(&*error) => {
             Err(not_migrated(format!(
                 "cannot upgrade the tables of idempotent-runtime ({error}): remove the cause, and run `migrate` or the \
                  crate's SQL migrations with an account that may alter them"
@@ -176,14 +176,14 @@ async fn apply_and_commit<DB: Database>(
     // Another instance may have done the work while this one waited for the lock.
     let tables = inspect::<DB>(connection, schema).await?;
 
-    if tables.any(&State::Missing) {
+    if tables.any(&TableState::Missing) {
         // Create a missing table beside the existing one, so that no new table hides stored rows.
         if let Some(mismatch) = tables.schema_mismatch() {
             DB::use_schema(connection, &mismatch.table_schema).await?;
         }
         execute::<DB>(connection, DB::CREATE_TABLES).await?;
     }
-    if tables.any(&State::Format1) {
+    if tables.any(&TableState::Format1) {
         tracing::info!("upgrading the tables from format 1");
         DB::upgrade_format_1(connection).await?;
     }

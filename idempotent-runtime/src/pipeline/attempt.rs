@@ -9,7 +9,7 @@ use super::commit::Claimed;
 use super::delivery::{Decision, Delivery, Mode};
 use super::nesting::Frame;
 use super::pools::with_state;
-use super::waiting::{Turn, affordable_lock_wait, back_off};
+use super::waiting::{Permit, affordable_lock_wait, back_off};
 use super::{claims, duplicates};
 use crate::error::Error;
 use crate::store::batch::BatchStore;
@@ -44,7 +44,7 @@ pub(crate) struct Attempts<'p, DB: BatchStore> {
     guard: Option<ConnectionGuard<DB>>,
     server: Server,
     wait: Duration,
-    turn: Option<Turn>,
+    permit: Option<Permit>,
     is_first: bool,
     /// When the first attempt got its connection.
     start: Instant,
@@ -63,7 +63,7 @@ impl<'p, DB: BatchStore> Attempts<'p, DB> {
             guard: None,
             server: Server::default(),
             wait,
-            turn: None,
+            permit: None,
             is_first: true,
             start: now,
             waiting_since: now,
@@ -71,19 +71,19 @@ impl<'p, DB: BatchStore> Attempts<'p, DB> {
         }
     }
 
-    /// Gets a connection for the next attempt. The first attempt waits for its turn before that.
+    /// Gets a connection for the next attempt. The first attempt waits for its permit before that.
     async fn acquire(&mut self, delivery: &Delivery<'_>) -> sqlx::Result<ConnectionGuard<DB>> {
         if !self.is_first {
             return ConnectionGuard::acquire(self.pool).await;
         }
         self.is_first = false;
-        let Some(mut turn) = Turn::take(self.pool, delivery.claims, self.wait).await else {
+        let Some(mut permit) = Permit::take(self.pool, delivery.claims, self.wait).await else {
             return Err(Error::InProgress { consumer: delivery.consumer() }.into());
         };
         let guard = ConnectionGuard::acquire(self.pool).await?;
         self.start = Instant::now();
-        self.waiting_since = self.waiting_since.max(turn.blocked_since());
-        self.turn = Some(turn);
+        self.waiting_since = self.waiting_since.max(permit.blocked_since());
+        self.permit = Some(permit);
         Ok(guard)
     }
 
@@ -115,7 +115,7 @@ impl<'p, DB: BatchStore> Attempts<'p, DB> {
             None => claims::insert::<DB>(&mut transaction, delivery, lock_wait).await?,
         };
         claims::decide::<DB>(&mut transaction, delivery, inserted, lock_wait).await?;
-        Turn::succeed(&mut self.turn);
+        Permit::succeed(&mut self.permit);
 
         if delivery.has_new_messages() {
             with_timeout(DB::protect(&mut transaction)).await?;
@@ -163,7 +163,7 @@ impl<'p, DB: BatchStore> Attempts<'p, DB> {
         let (ErrorClass::UniqueViolation, Some(claim)) = (DB::classify(error), delivery.lone_claim()) else {
             return Ok(false);
         };
-        Turn::succeed(&mut self.turn);
+        Permit::succeed(&mut self.permit);
         delivery.work.decisions = vec![Decision::Duplicate { value: None }];
         let is_known_to_exist = duplicates::compare_with_stored::<DB>(connection, delivery).await?;
         let unconfirmed = (!is_known_to_exist).then_some(claim);
@@ -200,7 +200,7 @@ impl<'p, DB: BatchStore> Attempts<'p, DB> {
         guard.clean_up().await;
         if !should_retry {
             if class == ErrorClass::Busy {
-                Turn::give_up(&mut self.turn, self.start);
+                Permit::give_up(&mut self.permit, self.start);
             }
             return Err(match class {
                 ErrorClass::Busy => Error::InProgress { consumer: delivery.consumer() }.into(),

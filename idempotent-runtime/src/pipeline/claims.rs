@@ -3,7 +3,8 @@
 use tokio::time::Instant;
 
 use super::delivery::{Decision, Delivery};
-use super::{duplicates, expiry, sequence};
+use super::input_order::decide_in_input_order;
+use super::{duplicates, expiry};
 use crate::store::interface::{Inserted, LockWait, Store};
 use crate::store::rows::NewClaim;
 use crate::store::timeout::with_timeout;
@@ -51,7 +52,7 @@ pub(super) async fn decide<DB: Store>(
         .collect();
 
     duplicates::compare_with_stored::<DB>(connection, delivery).await?;
-    sequence::decide_in_input_order::<DB>(connection, delivery, lock_wait).await?;
+    decide_in_input_order::<DB>(connection, delivery, lock_wait).await?;
     expiry::check_timestamps::<DB>(connection, delivery, inserted.now).await?;
     #[cfg(feature = "testing")]
     super::nesting::breakpoint(super::nesting::Stage::BeforeHandler).await;

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `delivery` | the state that the steps share |
 //! | `attempt`, `waiting` | get a connection, begin, and retry while another delivery holds the claim |
-//! | `claims`, `duplicates`, `sequence`, `expiry` | insert the claims, and decide which messages run |
+//! | `claims`, `duplicates`, `input_order`, `sequence`, `expiry` | insert the claims, and decide which messages run |
 //! | `commit` | commit or roll back |
 //! | `savepoint` | replaces `attempt` and `commit` in the caller's transaction |
 //! | `nesting` | connects a delivery to the handler that started it |
@@ -18,6 +18,7 @@ pub(crate) mod commit;
 pub(crate) mod delivery;
 mod duplicates;
 mod expiry;
+mod input_order;
 pub(crate) mod nesting;
 mod pools;
 pub(crate) mod savepoint;

@@ -2,7 +2,7 @@
 //!
 //! Waiting for a lock in the database occupies a connection. Two rules limit that:
 //!
-//! - Deliveries of the same message or entity take turns to claim it. All but one wait in memory, in arrival order.
+//! - Deliveries of the same message or entity try to claim it one at a time. All but one wait in memory, in arrival order.
 //! - If more than half of the pool is in use, a delivery waits only briefly, returns its connection and tries again.
 //!
 //! Neither rule affects correctness. Only the database decides which delivery gets a claim.
@@ -60,9 +60,9 @@ impl Queues {
 }
 
 /// The right to make the next attempt at a claim. Dropping it lets the next delivery try.
-pub(super) struct Turn(OwnedMutexGuard<Queue>);
+pub(super) struct Permit(OwnedMutexGuard<Queue>);
 
-impl Turn {
+impl Permit {
     /// Waits until the earlier deliveries in the queue have got an answer or given up.
     ///
     /// They have the same `wait`, so behind one slow holder they give up before this one would. The `wait` starts again
@@ -86,16 +86,16 @@ impl Turn {
         *self.0.blocked_since.get_or_insert_with(Instant::now)
     }
 
-    /// Ends the turn after the database has answered, so that the next delivery gets its full `wait`.
-    pub(super) fn succeed(turn: &mut Option<Self>) {
-        if let Some(Self(mut queue)) = turn.take() {
+    /// Returns the permit after the database has answered, so that the next delivery gets its full `wait`.
+    pub(super) fn succeed(permit: &mut Option<Self>) {
+        if let Some(Self(mut queue)) = permit.take() {
             *queue = Queue::default();
         }
     }
 
-    /// Ends the turn of a delivery whose attempts, from `start` on, found the claim held.
-    pub(super) fn give_up(turn: &mut Option<Self>, start: Instant) {
-        if let Some(Self(mut queue)) = turn.take() {
+    /// Returns the permit of a delivery whose attempts, from `start` on, found the claim held.
+    pub(super) fn give_up(permit: &mut Option<Self>, start: Instant) {
+        if let Some(Self(mut queue)) = permit.take() {
             queue.held_at = Some(start);
         }
     }

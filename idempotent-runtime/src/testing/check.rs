@@ -117,11 +117,11 @@ impl<DB: Database, T, E: Debug, F: AsyncFn(u64) -> Result<Outcome<T>, E>> Check<
             return fail(format!("the first delivery of a message was `{outcome}`: is its number in the key?"));
         }
 
-        let before = Tables::read(self.pool).await?;
+        let before = Snapshot::read(self.pool).await?;
         if expect_success("a redelivery", self.watch((self.deliver)(message)).await?)?.is_processed() {
             return fail("a redelivery was processed again: the key differs between deliveries");
         }
-        match before.first_difference(&Tables::read(self.pool).await?) {
+        match before.first_difference(&Snapshot::read(self.pool).await?) {
             Some(table) => fail(format!(
                 "a redelivery changed the table {table}: something writes outside the handler's transaction, or \
                  another test uses this database"
@@ -138,11 +138,11 @@ impl<DB: Database, T, E: Debug, F: AsyncFn(u64) -> Result<Outcome<T>, E>> Check<
                 tracing::warn!("`testing::check` cannot roll back a handler that runs in another task");
             }));
         }
-        let before = Tables::read(self.pool).await?;
+        let before = Snapshot::read(self.pool).await?;
         if let Some(result) = self.watch(cancel_at(Stage::BeforeCommit, (self.deliver)(message))).await? {
             return Ok(result);
         }
-        match before.first_difference(&Tables::read(self.pool).await?) {
+        match before.first_difference(&Snapshot::read(self.pool).await?) {
             Some(table) => fail(format!(
                 "a delivery that was rolled back changed the table {table}, so something writes outside the handler's \
                  transaction: with its redelivery, the message would have changed the tables more than once"
@@ -166,11 +166,11 @@ impl<DB: Database, T, E: Debug, F: AsyncFn(u64) -> Result<Outcome<T>, E>> Check<
     }
 
     async fn cancellation(&self, message: u64) -> sqlx::Result<()> {
-        let mut before = Tables::read(self.pool).await?;
+        let mut before = Snapshot::read(self.pool).await?;
         let mut changes = Vec::new();
         for polls in 1.. {
             let result = self.watch(cancel_after(polls, (self.deliver)(message))).await?;
-            let after = Tables::read(self.pool).await?;
+            let after = Snapshot::read(self.pool).await?;
             if let Some(table) = before.first_difference(&after) {
                 changes.push(format!("{table} (cancelled at await {polls})"));
             }
@@ -221,9 +221,9 @@ fn describe(error: &impl Debug) -> String {
 }
 
 /// The sorted rows of each table, by table name.
-struct Tables(BTreeMap<String, Vec<Vec<RawValue>>>);
+struct Snapshot(BTreeMap<String, Vec<Vec<RawValue>>>);
 
-impl Tables {
+impl Snapshot {
     async fn read<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<Self> {
         wait_until_idle(pool).await?;
         let mut connection = pool.acquire().await?;

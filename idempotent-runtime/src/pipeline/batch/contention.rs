@@ -38,10 +38,10 @@ pub(crate) enum Sharing {
 #[derive(Clone)]
 pub(crate) struct Contention {
     pub(super) consumer: &'static str,
-    history: Arc<Mutex<History>>,
+    experience: Arc<Mutex<Experience>>,
 }
 
-struct History {
+struct Experience {
     /// The fastest successful run of the handler, which shows how long it takes when nothing blocks it.
     fastest: Option<Duration>,
     in_turns_until: Instant,
@@ -56,7 +56,7 @@ struct History {
 impl Contention {
     pub(crate) fn of<DB: sqlx::Database>(pool: &Pool<DB>, consumer: &'static str) -> Self {
         let now = Instant::now();
-        let history = History {
+        let experience = Experience {
             fastest: None,
             in_turns_until: now,
             alone_until: now,
@@ -65,16 +65,16 @@ impl Contention {
             group_size: usize::MAX,
             reported: Vec::new(),
         };
-        let unrestricted = || Self { consumer, history: Arc::new(Mutex::new(history)) };
+        let unrestricted = || Self { consumer, experience: Arc::new(Mutex::new(experience)) };
         with_state(pool, |state| state.contention.entry(consumer).or_insert_with(unrestricted).clone())
     }
 
     /// Returns what the consumer's messages may do now.
     pub(crate) fn sharing(&self) -> Sharing {
-        let (history, now) = (self.history(), Instant::now());
-        if now >= history.in_turns_until {
+        let (experience, now) = (self.experience(), Instant::now());
+        if now >= experience.in_turns_until {
             Sharing::Concurrent
-        } else if now >= history.alone_until && history.fastest.unwrap_or_default() < SAVING_PER_MESSAGE {
+        } else if now >= experience.alone_until && experience.fastest.unwrap_or_default() < SAVING_PER_MESSAGE {
             Sharing::InTurns
         } else {
             Sharing::Alone
@@ -83,59 +83,59 @@ impl Contention {
 
     /// Returns how many messages may share a transaction now.
     pub(crate) fn group_size(&self) -> usize {
-        if self.sharing() == Sharing::Alone { 1 } else { self.history().group_size }
+        if self.sharing() == Sharing::Alone { 1 } else { self.experience().group_size }
     }
 
     /// Limits the size of later groups. They keep at least two messages, since only a shared run measures it again.
     pub(super) fn set_group_size(&self, size: usize) {
-        self.history().group_size = size.max(2);
+        self.experience().group_size = size.max(2);
     }
 
     pub(super) fn count_interval(&self) -> usize {
-        self.history().count_interval
+        self.experience().count_interval
     }
 
     pub(super) fn count_less_often(&self) {
-        let mut history = self.history();
-        history.count_interval = MAX_COUNT_INTERVAL.min(history.count_interval * 2);
+        let mut experience = self.experience();
+        experience.count_interval = MAX_COUNT_INTERVAL.min(experience.count_interval * 2);
     }
 
     pub(super) fn checking(&self) -> Checking {
-        self.history().checking
+        self.experience().checking
     }
 
     /// Records that the consumer's handler does something that the check of a whole group rejects.
     pub(super) fn check_after_each(&self) {
-        self.history().checking = Checking::AfterEach;
+        self.experience().checking = Checking::AfterEach;
     }
 
     pub(super) fn record_handler_time(&self, time: Duration) {
-        let mut history = self.history();
-        history.fastest = Some(history.fastest.map_or(time, |fastest| fastest.min(time)));
+        let mut experience = self.experience();
+        experience.fastest = Some(experience.fastest.map_or(time, |fastest| fastest.min(time)));
     }
 
     /// Restricts later groups, because a group of `messages` met contention after `elapsed`.
     pub(super) fn restrict(&self, sharing: Sharing, messages: u32, elapsed: Duration) {
-        let mut history = self.history();
+        let mut experience = self.experience();
         // Even if this group gave up early, the one that won blocks others for its whole length.
-        let cost = elapsed.max(history.fastest.unwrap_or_default() * messages);
+        let cost = elapsed.max(experience.fastest.unwrap_or_default() * messages);
         let until = Instant::now() + (cost * RESTRICTION_FACTOR).clamp(MIN_RESTRICTION, MAX_RESTRICTION);
-        history.in_turns_until = history.in_turns_until.max(until);
+        experience.in_turns_until = experience.in_turns_until.max(until);
         if sharing == Sharing::Alone {
-            history.alone_until = history.alone_until.max(until);
+            experience.alone_until = experience.alone_until.max(until);
         }
     }
 
     /// Logs why the consumer's messages share less, unless that reason has been logged.
     pub(super) fn report(&self, reason: Reason, error: Option<&str>) {
-        let mut history = self.history();
-        if !history.reported.contains(&reason) {
-            history.reported.push(reason);
+        let mut experience = self.experience();
+        if !experience.reported.contains(&reason) {
+            experience.reported.push(reason);
             telemetry::log_less_sharing(self.consumer, reason.cause, reason.remedy, error);
         }
     }
 
-    fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    fn experience(&self) -> MutexGuard<'_, Experience> {
+        self.experience.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

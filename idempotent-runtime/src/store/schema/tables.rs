@@ -34,7 +34,7 @@ const POSITIONS: Layout = Layout {
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum State {
+pub(crate) enum TableState {
     Missing,
     Format1,
     Current,
@@ -50,37 +50,37 @@ pub(crate) struct SchemaMismatch {
     pub(crate) current_schema: String,
 }
 
-pub(crate) struct Table {
+pub(crate) struct TableReport {
     name: &'static str,
-    pub(crate) state: State,
+    pub(crate) state: TableState,
     pub(crate) has_expiry_index: bool,
     schema_mismatch: Option<SchemaMismatch>,
 }
 
 /// The tables that a connection's deliveries would use.
 pub(crate) struct Tables {
-    pub(crate) claims: Table,
-    positions: Table,
+    pub(crate) claims: TableReport,
+    positions: TableReport,
 }
 
 impl Tables {
     pub(crate) async fn inspect<DB: Schema>(connection: &mut DB::Connection) -> sqlx::Result<Self> {
         let rows = fetch_text::<DB>(connection, DB::DESCRIBE_TABLES).await?;
-        let tables = Self { claims: Table::new(&CLAIMS, &rows), positions: Table::new(&POSITIONS, &rows) };
+        let tables = Self { claims: TableReport::new(&CLAIMS, &rows), positions: TableReport::new(&POSITIONS, &rows) };
 
         // A lone foreign table in another schema is not in the way: ours will be created ahead of it.
-        if tables.any(&State::Missing) && tables.schema_mismatch().is_some() && tables.check_ownership().is_err() {
-            return Ok(Self { claims: Table::new(&CLAIMS, &[]), positions: Table::new(&POSITIONS, &[]) });
+        if tables.any(&TableState::Missing) && tables.schema_mismatch().is_some() && tables.check_ownership().is_err() {
+            return Ok(Self { claims: TableReport::new(&CLAIMS, &[]), positions: TableReport::new(&POSITIONS, &[]) });
         }
         Ok(tables)
     }
 
-    pub(crate) fn any(&self, state: &State) -> bool {
+    pub(crate) fn any(&self, state: &TableState) -> bool {
         self.claims.state == *state || self.positions.state == *state
     }
 
     pub(crate) fn are_current(&self) -> bool {
-        self.claims.state == State::Current && self.positions.state == State::Current
+        self.claims.state == TableState::Current && self.positions.state == TableState::Current
     }
 
     pub(crate) fn schema_mismatch(&self) -> Option<&SchemaMismatch> {
@@ -90,7 +90,7 @@ impl Tables {
     /// Fails if either table is foreign.
     pub(crate) fn check_ownership(&self) -> sqlx::Result<()> {
         for table in [&self.claims, &self.positions] {
-            if matches!(table.state, State::Foreign { .. }) {
+            if matches!(table.state, TableState::Foreign { .. }) {
                 table.require_current()?;
             }
         }
@@ -98,7 +98,7 @@ impl Tables {
     }
 }
 
-impl Table {
+impl TableReport {
     /// Reads the rows of [`Schema::DESCRIBE_TABLES`].
     fn new(layout: &Layout, rows: &[Vec<String>]) -> Self {
         let values = |property: &str| -> Vec<&str> {
@@ -108,10 +108,11 @@ impl Table {
         let is_view = !values("view").is_empty();
 
         let mut state = layout.classify(&values("column"));
-        let is_current_view = is_view && state == State::Current;
+        let is_current_view = is_view && state == TableState::Current;
         let has_unique_key = is_current_view || values("unique_key").iter().any(|key| layout.is_unique_key(key));
-        if matches!(state, State::Format1 | State::Current) && !has_unique_key {
-            state = State::Foreign { reason: format!("it has no primary key on ({})", layout.unique_key.join(", ")) };
+        if matches!(state, TableState::Format1 | TableState::Current) && !has_unique_key {
+            state =
+                TableState::Foreign { reason: format!("it has no primary key on ({})", layout.unique_key.join(", ")) };
         }
 
         let schema_mismatch = match (values("other_schema").pop(), values("current_schema").pop()) {
@@ -127,10 +128,10 @@ impl Table {
     /// Fails with an error that says what to do, unless the table is ready for use.
     pub(crate) fn require_current(&self) -> sqlx::Result<()> {
         let problem = match &self.state {
-            State::Current => return Ok(()),
-            State::Missing => "does not exist: call `idempotent_runtime::migrate` at startup".to_owned(),
-            State::Format1 => "has an older format: call `idempotent_runtime::migrate` to upgrade it".to_owned(),
-            State::Foreign { reason } => format!(
+            TableState::Current => return Ok(()),
+            TableState::Missing => "does not exist: call `idempotent_runtime::migrate` at startup".to_owned(),
+            TableState::Format1 => "has an older format: call `idempotent_runtime::migrate` to upgrade it".to_owned(),
+            TableState::Foreign { reason } => format!(
                 "does not belong to idempotent-runtime ({reason}), and was left untouched. If it does hold this \
                  library's rows, restore its original columns and primary key, or old messages will run again. \
                  Otherwise rename it, or give this service its own database or PostgreSQL schema (`migrate_in`, with \
@@ -144,21 +145,21 @@ impl Table {
 impl Layout {
     /// Format 2 may have more columns, from a later release or from the application. Format 1 may not, because its few
     /// columns are too weak a proof of ownership to alter a table that has others.
-    fn classify(&self, columns: &[&str]) -> State {
+    fn classify(&self, columns: &[&str]) -> TableState {
         if columns.is_empty() {
-            return State::Missing;
+            return TableState::Missing;
         }
         if let Some(missing) = self.format_1.iter().find(|column| !columns.contains(column)) {
-            return State::Foreign { reason: format!("it has no column {missing:?}") };
+            return TableState::Foreign { reason: format!("it has no column {missing:?}") };
         }
         if self.added_in_format_2.iter().all(|column| columns.contains(column)) {
-            return State::Current;
+            return TableState::Current;
         }
         let is_known = |column: &&str| self.format_1.contains(column) || self.optional_in_format_1.contains(column);
         if columns.iter().all(is_known) {
-            return State::Format1;
+            return TableState::Format1;
         }
-        State::Foreign { reason: format!("no release has the columns {columns:?}") }
+        TableState::Foreign { reason: format!("no release has the columns {columns:?}") }
     }
 
     fn is_unique_key(&self, columns: &str) -> bool {

@@ -23,7 +23,7 @@ const MAX_FAILED_PROBES: u32 = 3;
 const UNCONFIRMED_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// What a second connection learned about the migration's session.
-enum Probe {
+enum Liveness {
     Active,
     /// The server is unreachable, or reports that the session is not working.
     Failed(String),
@@ -50,16 +50,16 @@ pub(crate) async fn while_active<DB: Schema>(
             return Err(io::Error::new(io::ErrorKind::TimedOut, message).into());
         }
         match probe(pool, sql, &session).await {
-            Probe::Active => {
+            Liveness::Active => {
                 tracing::info!(session, "the migration is still running");
                 failed_probes = 0;
                 last_confirmed = Instant::now();
             }
-            Probe::Failed(reason) => {
+            Liveness::Failed(reason) => {
                 tracing::warn!(session, reason, "cannot confirm that the migration is still running");
                 failed_probes += 1;
             }
-            Probe::Inconclusive(reason) => {
+            Liveness::Inconclusive(reason) => {
                 tracing::warn!(
                     session,
                     reason,
@@ -71,20 +71,20 @@ pub(crate) async fn while_active<DB: Schema>(
 }
 
 /// Connects outside the pool, because the migration may hold the pool's only connection.
-async fn probe<DB: Schema>(pool: &Pool<DB>, sql: &str, session: &str) -> Probe {
+async fn probe<DB: Schema>(pool: &Pool<DB>, sql: &str, session: &str) -> Liveness {
     let deadline = Instant::now() + PROBE_TIMEOUT;
     let mut connection = match timeout_at(deadline, DB::Connection::connect_with(&pool.connect_options())).await {
         Ok(Ok(connection)) => connection,
-        Ok(Err(sqlx::Error::Database(refusal))) => return Probe::Inconclusive(refusal.to_string()),
-        Ok(Err(error)) => return Probe::Failed(error.to_string()),
-        Err(_) => return Probe::Failed("connecting timed out".to_owned()),
+        Ok(Err(sqlx::Error::Database(refusal))) => return Liveness::Inconclusive(refusal.to_string()),
+        Ok(Err(error)) => return Liveness::Failed(error.to_string()),
+        Err(_) => return Liveness::Failed("connecting timed out".to_owned()),
     };
     let sessions = timeout_at(deadline, fetch_text::<DB>(&mut connection, sql)).await;
     let _ = timeout_at(deadline, connection.close()).await;
     match sessions {
-        Ok(Ok(rows)) if rows.iter().flatten().any(|id| id == session) => Probe::Active,
-        Ok(Ok(_)) => Probe::Failed("the session is idle or has ended".to_owned()),
-        Ok(Err(error)) => Probe::Inconclusive(error.to_string()),
-        Err(_) => Probe::Inconclusive("the query timed out".to_owned()),
+        Ok(Ok(rows)) if rows.iter().flatten().any(|id| id == session) => Liveness::Active,
+        Ok(Ok(_)) => Liveness::Failed("the session is idle or has ended".to_owned()),
+        Ok(Err(error)) => Liveness::Inconclusive(error.to_string()),
+        Err(_) => Liveness::Inconclusive("the query timed out".to_owned()),
     }
 }

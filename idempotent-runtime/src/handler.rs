@@ -1,0 +1,56 @@
+//! The options of an `#[idempotent]` handler, from which its claims are built.
+
+use std::time::Duration;
+
+use crate::claim::Claim;
+use crate::key::{FilledTemplate, Fingerprint, FingerprintPart, KeyPart};
+
+/// The options of an `#[idempotent]` handler. Templates are as written, and empty if the option is absent.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Handler {
+    /// The consumer name.
+    pub consumer: &'static str,
+    /// The key template.
+    pub key: &'static str,
+    /// The sender template.
+    pub sender: &'static str,
+    /// The retention in seconds.
+    pub retention: u64,
+    /// The entity template of `sequence`.
+    pub entity: &'static str,
+    /// The fingerprint template.
+    pub fingerprint: &'static str,
+    /// The parameter names in order, which keep fingerprints comparable after a rename.
+    pub parameters: &'static [&'static str],
+    /// The remaining options, as the catalog displays them.
+    pub options: &'static str,
+}
+
+impl Handler {
+    /// Builds a message's claim from the field values of each template.
+    #[must_use]
+    pub fn claim(
+        &self,
+        key: &[&dyn KeyPart],
+        sender: &[&dyn KeyPart],
+        entity: &[&dyn KeyPart],
+        fingerprint: &[&dyn FingerprintPart],
+    ) -> Claim {
+        let mut claim = Claim::without_key(self.consumer).retention(Duration::from_secs(self.retention));
+        claim =
+            claim.set_key(&FilledTemplate::new(self.key, key)).set_sender(&FilledTemplate::new(self.sender, sender));
+        // Only a constant sender is safe to use as a metric label.
+        if sender.is_empty() {
+            claim.label = self.sender;
+        }
+        if !self.entity.is_empty() {
+            claim = claim.set_entity(&FilledTemplate::new(self.entity, entity));
+        }
+        if !self.fingerprint.is_empty() {
+            let values: Vec<_> = fingerprint.iter().map(|&value| value.as_key_part()).collect();
+            let template = FilledTemplate::new(self.fingerprint, &values);
+            claim.fingerprint = Some(Box::new(Fingerprint::of_template(&template, self.parameters)));
+        }
+        claim
+    }
+}

@@ -4,8 +4,8 @@ use std::error::Error as StdError;
 
 use sqlx::error::BoxDynError;
 
-use crate::error::{Error, causes, database_error};
-use crate::store::errors::is_rejected_value;
+use crate::error::{Error, causes, database_error, library_error};
+use crate::store::errors::{Fault, fault};
 
 /// What to do with a message whose delivery failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -93,11 +93,11 @@ fn is_permanent(error: &(dyn StdError + 'static)) -> Option<bool> {
     if error.is::<PermanentError>() {
         return Some(true);
     }
-    if let Some(error) = error.downcast_ref() {
+    if let Some(error) = library_error(error) {
         return Some(is_permanent_library_error(error));
     }
     if let Some(error) = database_error(error) {
-        return Some(error.try_downcast_ref().map_or_else(|| is_rejected_value(error), is_permanent_library_error));
+        return Some(fault(error) == Some(Fault::RejectedValue));
     }
     match error.downcast_ref()? {
         // `replay` could not serialize the return value. If the type is at fault, every message fails this way.
@@ -111,18 +111,9 @@ fn is_permanent(error: &(dyn StdError + 'static)) -> Option<bool> {
 }
 
 fn is_permanent_library_error(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::MissingKey { .. }
-            | Error::Expired { .. }
-            | Error::FutureTimestamp { .. }
-            | Error::BatchInterrupted { .. }
-            | Error::FingerprintMismatch { .. }
-            | Error::BelowFirstNumber { .. }
-            | Error::InvalidNumber { .. }
-            | Error::InvalidTimestamp { .. }
-            | Error::TransactionLost { claim_kept: true, .. }
-            | Error::NumberTooLarge { .. }
-            | Error::ValueTooLarge { .. }
-    )
+    match error {
+        Error::BatchInterrupted { .. } | Error::FingerprintMismatch { .. } | Error::ValueTooLarge { .. } => true,
+        Error::TransactionLost { claim_kept, .. } => *claim_kept,
+        _ => error.is_invalid_message(),
+    }
 }

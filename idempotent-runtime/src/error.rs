@@ -231,11 +231,27 @@ impl Error {
     /// ```
     #[must_use]
     pub fn find<'e>(error: &'e (dyn StdError + 'static)) -> Option<&'e Self> {
-        causes(error).find_map(|cause| {
-            let own = cause.downcast_ref();
-            own.or_else(|| database_error(cause)?.try_downcast_ref())
-        })
+        causes(error).find_map(library_error)
     }
+
+    /// Returns whether the message itself cannot be identified or ordered.
+    pub(crate) fn is_invalid_message(&self) -> bool {
+        matches!(
+            self,
+            Self::MissingKey { .. }
+                | Self::Expired { .. }
+                | Self::FutureTimestamp { .. }
+                | Self::InvalidTimestamp { .. }
+                | Self::BelowFirstNumber { .. }
+                | Self::InvalidNumber { .. }
+                | Self::NumberTooLarge { .. }
+        )
+    }
+}
+
+/// Downcasts to this library's error, without looking at the sources.
+pub(crate) fn library_error<'e>(error: &'e (dyn StdError + 'static)) -> Option<&'e Error> {
+    error.downcast_ref().or_else(|| database_error(error)?.try_downcast_ref())
 }
 
 /// Iterates over an error and its sources, outermost first.

@@ -3,8 +3,8 @@
 use std::error::Error as StdError;
 
 use crate::disposition::{Disposition, deciding_cause};
-use crate::error::Error;
-use crate::transient::{is_transient, library_error};
+use crate::error::{Error, library_error};
+use crate::transient::is_transient;
 
 const BAD_REQUEST: u16 = 400;
 const CONFLICT: u16 = 409;
@@ -49,21 +49,8 @@ pub fn http_status(error: &(dyn StdError + 'static)) -> u16 {
         Some(Error::InProgress { .. } | Error::SequenceGap { .. }) => CONFLICT,
         Some(Error::FingerprintMismatch { .. }) => UNPROCESSABLE_CONTENT,
         _ if is_transient(error) => SERVICE_UNAVAILABLE,
-        Some(error) if is_caused_by_request(error) => BAD_REQUEST,
+        Some(error) if error.is_invalid_message() => BAD_REQUEST,
         None if Disposition::of(error) == Disposition::DeadLetter => BAD_REQUEST,
         _ => INTERNAL_SERVER_ERROR,
     }
-}
-
-fn is_caused_by_request(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::MissingKey { .. }
-            | Error::Expired { .. }
-            | Error::FutureTimestamp { .. }
-            | Error::InvalidTimestamp { .. }
-            | Error::BelowFirstNumber { .. }
-            | Error::InvalidNumber { .. }
-            | Error::NumberTooLarge { .. }
-    )
 }

@@ -5,8 +5,8 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 use crate::disposition::Disposition;
-use crate::error::{Error, Transient, causes, database_error};
-use crate::store::errors::has_transient_code;
+use crate::error::{Error, Transient, causes, database_error, library_error};
+use crate::store::errors::{Fault, fault};
 
 /// Returns whether the same message is likely to succeed soon, with nothing changed.
 ///
@@ -76,7 +76,7 @@ fn is_transient_cause(error: &(dyn StdError + 'static)) -> Option<bool> {
         return Some(matches!(error, Error::InProgress { .. } | Error::CommitUnknown { .. }));
     }
     if let Some(error) = database_error(error) {
-        return Some(has_transient_code(error));
+        return Some(fault(error) == Some(Fault::Transient));
     }
     if let Some(error) = error.downcast_ref::<io::Error>() {
         if is_connection_failure(error.kind()) {
@@ -92,11 +92,6 @@ fn is_transient_cause(error: &(dyn StdError + 'static)) -> Option<bool> {
         sqlx::Error::ColumnDecode { .. } | sqlx::Error::Decode(_) | sqlx::Error::Encode(_) => Some(false),
         _ => None,
     }
-}
-
-/// Downcasts to this library's error, without looking at the sources.
-pub(crate) fn library_error<'e>(error: &'e (dyn StdError + 'static)) -> Option<&'e Error> {
-    error.downcast_ref().or_else(|| database_error(error)?.try_downcast_ref())
 }
 
 /// Downcasts to a `sqlx::Error`, also in a `Box` or an `Arc`, whose `source` skips it.

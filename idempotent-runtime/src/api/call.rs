@@ -4,7 +4,7 @@ use tracing::Span;
 
 use crate::claim::Claim;
 use crate::pipeline::delivery::{Delivery, Mode, Verdict, Work};
-use crate::telemetry;
+use crate::telemetry::{self, InFlight};
 
 /// The messages for a handler that returns `Result<T, E>`, and what became of them.
 pub struct Call<'a, T, E> {
@@ -47,8 +47,12 @@ impl<'a, T, E> Call<'a, T, E> {
         Self::new(Delivery::new(claims, Mode::Each, span), None)
     }
 
-    /// Records the handler's result, and returns whether to commit.
-    pub(super) fn record_result(&mut self, result: Result<T, E>) -> Verdict {
+    /// Records the handler's result and how long it took, and returns whether to commit.
+    pub(super) fn record_result(&mut self, result: Result<T, E>, in_flight: &InFlight<'_>) -> Verdict {
+        // A batch times each of its messages itself.
+        if self.delivery.mode != Mode::Batch {
+            telemetry::record_handler_time(self.delivery.consumer(), in_flight.start.elapsed());
+        }
         self.output = Codec::keep_value(self.codec.as_ref(), result, &mut self.delivery.work, 0).map(Some);
         Verdict::of(&self.output)
     }

@@ -32,7 +32,7 @@ where
                 let Delivery { claims, span, frame, work, .. } = &mut call.delivery;
                 let in_flight = InFlight::new(span, claims);
                 let result = Running { span, frame, handler: pin!(handler(&mut claimed.transaction, work)) }.await;
-                let verdict = call.record_result(result);
+                let verdict = call.record_result(result, &in_flight);
                 let ended = DB::finish(claimed, &mut call.delivery, verdict).await;
                 call.record_step(ended);
                 break in_flight;
@@ -68,7 +68,7 @@ where
         // Boxed, so that nested handlers stay within the compiler's recursion limit.
         let mut handler = Box::pin(handler(transaction, work.clone()));
         let (transaction, result) = Running { span, frame, handler: handler.as_mut() }.await;
-        let verdict = call.record_result(result);
+        let verdict = call.record_result(result, &in_flight);
         let ended = X::Database::finish_savepoint(transaction.connection(), &call.delivery, joined, verdict).await;
         call.record_step(ended);
         in_flight.finish();

@@ -1,7 +1,5 @@
 //! Inserts the claims of a delivery, and decides which messages run.
 
-use tokio::time::Instant;
-
 use super::delivery::{Decision, Delivery};
 use super::input_order::decide_in_input_order;
 use super::{duplicates, expiry};
@@ -56,6 +54,5 @@ pub(super) async fn decide<DB: Store>(
     expiry::check_timestamps::<DB>(connection, delivery, inserted.now).await?;
     #[cfg(feature = "testing")]
     super::nesting::breakpoint(super::nesting::Stage::BeforeHandler).await;
-    delivery.handler_start = Some(Instant::now());
     Ok(())
 }

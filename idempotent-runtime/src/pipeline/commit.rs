@@ -28,7 +28,6 @@ impl<DB: Store> Claimed<'_, DB> {
     /// [`Verdict::RollBack`], an error means that the handler may have committed the claims itself. That error replaces
     /// the handler's, because a redelivery would be skipped.
     pub(crate) async fn finish(mut self, delivery: &mut Delivery<'_>, verdict: Verdict) -> sqlx::Result<()> {
-        delivery.record_handler_time();
         match verdict {
             Verdict::Commit => self.commit(delivery).await,
             Verdict::RollBack if delivery.work.condition == Some(Condition::Unusable) => self.abandon(delivery).await,
@@ -69,8 +68,8 @@ impl<DB: Store> Claimed<'_, DB> {
             return Ok(());
         };
         if is_transaction_lost::<DB>(&error) {
-            let claim_kept = self.inspect_lost(delivery, &error, Verdict::Commit).await?;
-            return Err(Error::TransactionLost { consumer, claim_kept }.into());
+            self.inspect_lost(delivery, &error, Verdict::Commit).await?;
+            return Err(Error::TransactionLost { consumer, claim_kept: false }.into());
         }
         match DB::classify(&error) {
             ErrorClass::Unknown | ErrorClass::Busy => Err(Error::CommitUnknown { consumer, source: error }.into()),
@@ -79,14 +78,13 @@ impl<DB: Store> Claimed<'_, DB> {
     }
 
     async fn roll_back(&mut self, delivery: &mut Delivery<'_>) -> sqlx::Result<()> {
-        let Err(error) = self.end(delivery, DB::ROLLBACK).await else {
-            return Ok(());
-        };
-        if is_transaction_lost::<DB>(&error) && self.inspect_lost(delivery, &error, Verdict::RollBack).await? {
-            return Err(Error::TransactionLost { consumer: delivery.consumer(), claim_kept: true }.into());
+        match self.end(delivery, DB::ROLLBACK).await {
+            Err(error) if is_transaction_lost::<DB>(&error) => {
+                self.inspect_lost(delivery, &error, Verdict::RollBack).await
+            }
+            // After any other error, the guard rolls back or closes the connection.
+            _ => Ok(()),
         }
-        // The guard rolls back or closes the connection.
-        Ok(())
     }
 
     /// Sends the transaction's last request.
@@ -96,13 +94,13 @@ impl<DB: Store> Claimed<'_, DB> {
         Ok(())
     }
 
-    /// Resets the connection of a lost transaction, and returns whether its claims were committed.
+    /// Resets the connection of a lost transaction, and fails if its claims were committed.
     async fn inspect_lost(
         &mut self,
         delivery: &mut Delivery<'_>,
         error: &sqlx::Error,
         verdict: Verdict,
-    ) -> sqlx::Result<bool> {
+    ) -> sqlx::Result<()> {
         if DB::is_sentinel_missing(error) {
             delivery.loss = Some(Loss::Ended);
             log_early_end(&*self.transaction, delivery.consumer());
@@ -114,8 +112,16 @@ impl<DB: Store> Claimed<'_, DB> {
             execute_checked::<DB>(&mut self.transaction, DB::RESET_TRANSACTION).await?;
             claim_was_committed::<DB>(&mut self.transaction, delivery, verdict).await
         };
-        let result = with_timeout(inspect).await;
-        result.map_err(|source| Error::CommitUnknown { consumer: delivery.consumer(), source }.into())
+        reject_committed(delivery.consumer(), with_timeout(inspect).await)
+    }
+}
+
+/// Turns the answer of [`claim_was_committed`] into an error, unless a redelivery would run.
+pub(crate) fn reject_committed(consumer: &'static str, was_committed: sqlx::Result<bool>) -> sqlx::Result<()> {
+    match was_committed {
+        Ok(false) => Ok(()),
+        Ok(true) => Err(Error::TransactionLost { consumer, claim_kept: true }.into()),
+        Err(source) => Err(Error::CommitUnknown { consumer, source }.into()),
     }
 }
 

@@ -4,20 +4,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::Instant;
 use tracing::Span;
 
 use super::nesting::Frame;
+use crate::catalog;
 use crate::claim::Claim;
 use crate::store::interface::{Condition, Scope};
 use crate::store::rows::{NewClaim, NewPosition};
 use crate::store::token::random_token;
-use crate::{catalog, telemetry};
 
 /// The messages that are claimed and handled in one transaction.
 pub(crate) struct Delivery<'a> {
     pub(crate) claims: &'a [Claim],
-    pub(super) mode: Mode,
+    pub(crate) mode: Mode,
     pub(crate) span: Span,
     /// Whether duplicates need their stored values.
     pub(crate) replays: bool,
@@ -33,7 +32,6 @@ pub(crate) struct Delivery<'a> {
     /// The token of the first claim; later claims count up from it.
     pub(super) token: i64,
     pub(crate) frame: Option<Arc<Frame>>,
-    pub(super) handler_start: Option<Instant>,
 }
 
 /// How the messages reach the handler.
@@ -129,7 +127,6 @@ impl<'a> Delivery<'a> {
             scope: None,
             token: random_token(),
             frame: None,
-            handler_start: None,
         }
     }
 
@@ -138,7 +135,7 @@ impl<'a> Delivery<'a> {
     }
 
     /// Returns the consumer to name in errors.
-    pub(super) fn consumer(&self) -> &'static str {
+    pub(crate) fn consumer(&self) -> &'static str {
         self.claims[0].consumer
     }
 
@@ -171,15 +168,6 @@ impl<'a> Delivery<'a> {
 
     pub(super) fn position_row(&self, index: usize) -> Option<NewPosition<'a>> {
         NewPosition::new(&self.claims[index], self.token)
-    }
-
-    pub(super) fn record_handler_time(&self) {
-        // A batch times each of its messages itself.
-        if self.mode != Mode::Batch
-            && let Some(start) = self.handler_start
-        {
-            telemetry::record_handler_time(self.consumer(), start.elapsed());
-        }
     }
 }
 

@@ -6,7 +6,7 @@
 use tokio::time::Instant;
 
 use super::claims;
-use super::commit::{claim_was_committed, drain, log_early_end, map_aborted, prepare_commit};
+use super::commit::{claim_was_committed, drain, log_early_end, map_aborted, prepare_commit, reject_committed};
 use super::delivery::{Delivery, Verdict};
 use super::nesting::{Frame, OpenJoin, Witness};
 use super::waiting::back_off;
@@ -110,7 +110,6 @@ pub(crate) async fn finish_savepoint<DB: Store>(
     joined: Joined,
     verdict: Verdict,
 ) -> sqlx::Result<()> {
-    delivery.record_handler_time();
     let result = release_or_roll_back::<DB>(connection, delivery, &joined, verdict).await;
     joined.join.close();
     result
@@ -139,17 +138,11 @@ async fn release_or_roll_back<DB: Store>(
         }
         Err(error) if DB::is_sentinel_missing(&error) => {
             log_early_end(connection, consumer);
-            match with_timeout(claim_was_committed::<DB>(connection, delivery, verdict)).await {
-                // The handler's error has a type that the library cannot inspect, so its failure has to be proof enough.
-                Ok(false)
-                    if DB::DEADLOCK_ENDS_TRANSACTION
-                        && result.as_ref().err().is_none_or(|error| is_transient(error)) =>
-                {
-                    Err(Transient(Error::TransactionLost { consumer, claim_kept: false }).into())
-                }
-                Ok(claim_kept) => Err(Error::TransactionLost { consumer, claim_kept }.into()),
-                Err(source) => Err(Error::CommitUnknown { consumer, source }.into()),
-            }
+            reject_committed(consumer, with_timeout(claim_was_committed::<DB>(connection, delivery, verdict)).await)?;
+            // The library cannot inspect a handler's error, so where a deadlock would explain it, that is assumed.
+            let is_deadlock = DB::DEADLOCK_ENDS_TRANSACTION && result.err().is_none_or(|error| is_transient(&error));
+            let error = Error::TransactionLost { consumer, claim_kept: false };
+            Err(if is_deadlock { Transient(error).into() } else { error.into() })
         }
         Err(error) => Err(transaction_lost(delivery, &error)),
     }

@@ -38,37 +38,30 @@ pub(crate) trait ErrorCodes {
     /// Returns whether a statement failed because its cursor or savepoint is gone.
     fn is_sentinel_missing(error: &sqlx::Error) -> bool;
 
-    /// Returns whether this database rejected a value as too long, malformed or failing a `CHECK`.
-    fn is_rejected_value(error: &dyn DatabaseError) -> bool;
-
-    /// Returns whether this database reported contention or an outage. The error may come from any statement.
-    fn has_transient_code(error: &dyn DatabaseError) -> bool;
+    /// Says what an error from any statement means for its message, if it comes from this database and is known.
+    fn fault(error: &dyn DatabaseError) -> Option<Fault>;
 }
 
-/// Applies [`ErrorCodes::is_rejected_value`] to an error from any database.
-pub(crate) fn is_rejected_value(error: &dyn DatabaseError) -> bool {
-    let databases: &[fn(&dyn DatabaseError) -> bool] = &[
-        #[cfg(feature = "postgres")]
-        sqlx::Postgres::is_rejected_value,
-        #[cfg(feature = "mysql")]
-        sqlx::MySql::is_rejected_value,
-        #[cfg(feature = "sqlite")]
-        sqlx::Sqlite::is_rejected_value,
-    ];
-    databases.iter().any(|is_rejected| is_rejected(error))
+/// The errors that say whether their message is worth retrying.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fault {
+    /// A value is too long, malformed or fails a `CHECK`.
+    RejectedValue,
+    /// There is contention or an outage.
+    Transient,
 }
 
-/// Applies [`ErrorCodes::has_transient_code`] to an error from any database.
-pub(crate) fn has_transient_code(error: &dyn DatabaseError) -> bool {
-    let databases: &[fn(&dyn DatabaseError) -> bool] = &[
+/// Applies [`ErrorCodes::fault`] to an error from any database.
+pub(crate) fn fault(error: &dyn DatabaseError) -> Option<Fault> {
+    let databases: &[fn(&dyn DatabaseError) -> Option<Fault>] = &[
         #[cfg(feature = "postgres")]
-        sqlx::Postgres::has_transient_code,
+        sqlx::Postgres::fault,
         #[cfg(feature = "mysql")]
-        sqlx::MySql::has_transient_code,
+        sqlx::MySql::fault,
         #[cfg(feature = "sqlite")]
-        sqlx::Sqlite::has_transient_code,
+        sqlx::Sqlite::fault,
     ];
-    databases.iter().any(|is_transient| is_transient(error))
+    databases.iter().find_map(|fault| fault(error))
 }
 
 /// Translates an error from claiming a message.

@@ -6,6 +6,7 @@ mod counters;
 use std::thread;
 use std::time::Duration;
 
+use tokio::time::Instant;
 use tracing::Span;
 use tracing::field::Empty;
 
@@ -114,11 +115,12 @@ pub(crate) fn record_failure(span: &Span, claims: &[Claim], cause: Cause<'_>) {
 pub(crate) struct InFlight<'a> {
     span: Span,
     claims: &'a [Claim],
+    pub(crate) start: Instant,
 }
 
 impl<'a> InFlight<'a> {
     pub(crate) fn new(span: &Span, claims: &'a [Claim]) -> Self {
-        Self { span: span.clone(), claims }
+        Self { span: span.clone(), claims, start: Instant::now() }
     }
 
     /// Leaves the messages to be reported with their result.

@@ -3,9 +3,8 @@
 use sqlx::Pool;
 
 use crate::database::Database;
-use crate::error::Error;
 use crate::pipeline::attempt::{Attempts, Next};
-use crate::pipeline::commit::claim_was_committed;
+use crate::pipeline::commit::{claim_was_committed, reject_committed};
 use crate::pipeline::delivery::{Delivery, Mode, Verdict};
 use crate::store::guard::read;
 use crate::store::timeout::REPLY_TIMEOUT;
@@ -28,13 +27,8 @@ pub(super) async fn confirm_rollback<DB: Database>(pool: &Pool<DB>, abandoned: &
     }
     attempts.clean_up().await;
 
-    let consumer = claims[0].consumer;
     let find = async |connection: &mut _| claim_was_committed::<DB>(connection, abandoned, Verdict::RollBack).await;
     let was_committed = read(pool, find).await;
     in_flight.finish();
-    match was_committed {
-        Ok(false) => Ok(()),
-        Ok(true) => Err(Error::TransactionLost { consumer, claim_kept: true }.into()),
-        Err(source) => Err(Error::CommitUnknown { consumer, source }.into()),
-    }
+    reject_committed(claims[0].consumer, was_committed)
 }

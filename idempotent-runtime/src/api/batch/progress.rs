@@ -143,7 +143,7 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
             }
             (Step::Abort, DeliveryError::Library(error)) => self.messages.abort(error),
             (Step::Abort, DeliveryError::Handler(_)) => unreachable!("only the library's own error shows an outage"),
-            (step @ (Step::Report | Step::ReportExposed | Step::ReportProvisionally), error) => {
+            (step @ (Step::Report | Step::ReportProvisionally), error) => {
                 let offset = run.started.last().copied().unwrap_or(0);
                 self.plan.split(&group.indexes, Some(offset));
                 self.provisional = (step == Step::ReportProvisionally).then_some(group.indexes[offset]);

@@ -39,11 +39,9 @@ pub(crate) enum Step {
     Split,
     /// Discard the error, and run the first message alone. If that works, the database refuses only to share.
     TryAlone,
-    /// The message ran alone, so the error is its result.
+    /// The error is the result of the last message that ran. It ran alone, or it may have written outside the transaction
+    /// and cannot run again. Run the others again.
     Report,
-    /// The last message that ran may have written outside the transaction, so it cannot run again, and the error is its
-    /// result. Run the others again.
-    ReportExposed,
     /// The same, but the result is withdrawn if the earlier messages then fail, since they may have caused it.
     ReportProvisionally,
     /// Give [`BatchInterrupted`](crate::Error::BatchInterrupted) to this many messages, the last that ran.
@@ -60,7 +58,7 @@ pub(crate) fn next_step(sharing: Sharing, ending: Ending, repeats: u32) -> Step 
         (Ending::Outage, _) | (Ending::Refused, Sharing::Alone) => Step::Abort,
         (Ending::Refused, _) => Step::TryAlone,
         (Ending::CommittedEarly, _) => Step::FailClaimed,
-        (Ending::EndedEarly { exposed: 1 }, _) => Step::ReportExposed,
+        (Ending::EndedEarly { exposed: 1 }, _) => Step::Report,
         (Ending::EndedEarly { exposed }, _) => Step::FailExposed(exposed),
         (Ending::Undone, _) => Step::ReportProvisionally,
         (Ending::Conflict, _) if repeats < MAX_REPEATS => Step::Repeat,

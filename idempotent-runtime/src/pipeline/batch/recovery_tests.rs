@@ -26,7 +26,7 @@ fn conflicts_are_repeated_a_limited_number_of_times() {
 #[test]
 fn messages_that_may_have_committed_something_do_not_run_again() {
     for sharing in [Concurrent, InTurns, Alone] {
-        assert_eq!(next_step(sharing, Ending::EndedEarly { exposed: 1 }, 0), Step::ReportExposed);
+        assert_eq!(next_step(sharing, Ending::EndedEarly { exposed: 1 }, 0), Step::Report);
         assert_eq!(next_step(sharing, Ending::EndedEarly { exposed: 3 }, 0), Step::FailExposed(3));
         assert_eq!(next_step(sharing, Ending::CommittedEarly, 0), Step::FailClaimed);
         assert_eq!(next_step(sharing, Ending::Outage, 0), Step::Abort);

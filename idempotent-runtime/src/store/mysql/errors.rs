@@ -3,7 +3,7 @@
 use sqlx::error::DatabaseError;
 use sqlx::mysql::MySqlDatabaseError;
 
-use crate::store::errors::{ErrorClass, ErrorCodes};
+use crate::store::errors::{ErrorClass, ErrorCodes, Fault};
 
 impl ErrorCodes for sqlx::MySql {
     fn classify(error: &sqlx::Error) -> ErrorClass {
@@ -29,7 +29,7 @@ impl ErrorCodes for sqlx::MySql {
         number(error) == Some(1305)
     }
 
-    fn is_rejected_value(error: &dyn DatabaseError) -> bool {
+    fn fault(error: &dyn DatabaseError) -> Option<Fault> {
         // ER_TRUNCATED_WRONG_VALUE (1292) is left out: MySQL also raises it for unrelated rows when a statement compares
         // a text column with a number. So is WARN_DATA_TRUNCATED (1265), which also reports an unknown enum label.
         const INVALID_VALUE: [u16; 4] = [
@@ -40,15 +40,6 @@ impl ErrorCodes for sqlx::MySql {
         ];
         // MySQL uses this number for an unrelated error with a different SQLSTATE.
         const MARIADB_CONSTRAINT_FAILED: u16 = 4025;
-
-        let Some(error) = error.try_downcast_ref::<MySqlDatabaseError>() else { return false };
-        match error.number() {
-            MARIADB_CONSTRAINT_FAILED => error.code() == Some("23000"),
-            number => INVALID_VALUE.contains(&number),
-        }
-    }
-
-    fn has_transient_code(error: &dyn DatabaseError) -> bool {
         const TRANSIENT: [u16; 26] = [
             1020, // ER_CHECKREAD
             1040, // ER_CON_COUNT_ERROR
@@ -78,7 +69,13 @@ impl ErrorCodes for sqlx::MySql {
             // MariaDB has this number, with the same SQLSTATE, for a faulty `CREATE TRIGGER`, which no handler may run.
             4031, // ER_CLIENT_INTERACTION_TIMEOUT (MySQL)
         ];
-        error.try_downcast_ref::<MySqlDatabaseError>().is_some_and(|error| TRANSIENT.contains(&error.number()))
+
+        let error = error.try_downcast_ref::<MySqlDatabaseError>()?;
+        match error.number() {
+            number if TRANSIENT.contains(&number) => Some(Fault::Transient),
+            MARIADB_CONSTRAINT_FAILED => (error.code() == Some("23000")).then_some(Fault::RejectedValue),
+            number => INVALID_VALUE.contains(&number).then_some(Fault::RejectedValue),
+        }
     }
 }
 

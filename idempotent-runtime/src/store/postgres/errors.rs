@@ -3,7 +3,7 @@
 use sqlx::error::DatabaseError;
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
 
-use crate::store::errors::{ErrorClass, ErrorCodes};
+use crate::store::errors::{ErrorClass, ErrorCodes, Fault};
 
 impl ErrorCodes for sqlx::Postgres {
     fn classify(error: &sqlx::Error) -> ErrorClass {
@@ -36,7 +36,7 @@ impl ErrorCodes for sqlx::Postgres {
         matches!(code.as_deref(), Some("34000" | "3B001" | "25P01"))
     }
 
-    fn is_rejected_value(error: &dyn DatabaseError) -> bool {
+    fn fault(error: &dyn DatabaseError) -> Option<Fault> {
         const INVALID_VALUE: [&str; 7] = [
             "22001", // string_data_right_truncation
             "22007", // invalid_datetime_format
@@ -48,18 +48,6 @@ impl ErrorCodes for sqlx::Postgres {
         ];
         const CHECK_VIOLATION: &str = "23514";
         const PROGRAM_LIMIT_EXCEEDED: &str = "54000";
-
-        let Some(error) = error.try_downcast_ref::<PgDatabaseError>() else { return false };
-        match error.code() {
-            // An unknown enum label shares its code with malformed text, but may only be waiting for its migration.
-            _ if matches!(error.routine(), Some("enum_in" | "enum_recv")) => false,
-            // A missing partition and the wraparound stop use these codes too, but name no constraint or index.
-            CHECK_VIOLATION | PROGRAM_LIMIT_EXCEEDED => error.constraint().is_some(),
-            code => INVALID_VALUE.contains(&code),
-        }
-    }
-
-    fn has_transient_code(error: &dyn DatabaseError) -> bool {
         const TRANSIENT: [&str; 13] = [
             "25006", // read_only_sql_transaction
             "25P03", // idle_in_transaction_session_timeout
@@ -78,11 +66,16 @@ impl ErrorCodes for sqlx::Postgres {
         const CONNECTION_EXCEPTION: &str = "08";
         const PROTOCOL_VIOLATION: &str = "08P01";
 
-        let Some(error) = error.try_downcast_ref::<PgDatabaseError>() else { return false };
+        let error = error.try_downcast_ref::<PgDatabaseError>()?;
         match error.code() {
             // PgBouncer closes connections with this code. PostgreSQL also raises it for a parameter that was not bound.
-            PROTOCOL_VIOLATION => error.severity() == PgSeverity::Fatal,
-            code => code.starts_with(CONNECTION_EXCEPTION) || TRANSIENT.contains(&code),
+            PROTOCOL_VIOLATION => (error.severity() == PgSeverity::Fatal).then_some(Fault::Transient),
+            code if code.starts_with(CONNECTION_EXCEPTION) || TRANSIENT.contains(&code) => Some(Fault::Transient),
+            // An unknown enum label shares its code with malformed text, but may only be waiting for its migration.
+            _ if matches!(error.routine(), Some("enum_in" | "enum_recv")) => None,
+            // A missing partition and the wraparound stop use these codes too, but name no constraint or index.
+            CHECK_VIOLATION | PROGRAM_LIMIT_EXCEEDED => error.constraint().map(|_| Fault::RejectedValue),
+            code => INVALID_VALUE.contains(&code).then_some(Fault::RejectedValue),
         }
     }
 }

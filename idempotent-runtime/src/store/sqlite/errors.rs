@@ -3,7 +3,7 @@
 use sqlx::error::DatabaseError;
 use sqlx::sqlite::SqliteError;
 
-use crate::store::errors::{ErrorClass, ErrorCodes};
+use crate::store::errors::{ErrorClass, ErrorCodes, Fault};
 
 pub(super) const SQLITE_ERROR: u32 = 1;
 const SQLITE_BUSY: u32 = 5;
@@ -29,21 +29,20 @@ impl ErrorCodes for sqlx::Sqlite {
         primary_code(error) == Some(SQLITE_ERROR)
     }
 
-    fn is_rejected_value(error: &dyn DatabaseError) -> bool {
+    fn fault(error: &dyn DatabaseError) -> Option<Fault> {
         const INVALID_VALUE: [&str; 4] = [
             "18",   // SQLITE_TOOBIG
             "20",   // SQLITE_MISMATCH
             "275",  // SQLITE_CONSTRAINT_CHECK
             "3091", // SQLITE_CONSTRAINT_DATATYPE
         ];
-        let code = error.try_downcast_ref().and_then(SqliteError::code);
-        code.is_some_and(|code| INVALID_VALUE.contains(&&*code))
-    }
 
-    fn has_transient_code(error: &dyn DatabaseError) -> bool {
-        // `SQLITE_PROTOCOL` is a lost race for the lock of a WAL file.
-        let code = error.try_downcast_ref::<SqliteError>().and_then(|error| low_byte(error));
-        matches!(code, Some(SQLITE_BUSY | SQLITE_LOCKED | SQLITE_READONLY | SQLITE_PROTOCOL))
+        let error = error.try_downcast_ref::<SqliteError>()?;
+        match low_byte(error)? {
+            // `SQLITE_PROTOCOL` is a lost race for the lock of a WAL file.
+            SQLITE_BUSY | SQLITE_LOCKED | SQLITE_READONLY | SQLITE_PROTOCOL => Some(Fault::Transient),
+            _ => INVALID_VALUE.contains(&&*error.code()?).then_some(Fault::RejectedValue),
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The state machine of a batch: forms each group, and applies the step that follows it.
+//! The state machine of a batch: forms each group, and decides what follows it.
 
 use std::time::Duration;
 
@@ -12,11 +12,17 @@ use crate::database::Database;
 use crate::error::Error;
 use crate::outcome::Outcome;
 use crate::pipeline::batch::contention::{Contention, Sharing};
-use crate::pipeline::batch::group_run::GroupRun;
+use crate::pipeline::batch::group_run::{Ending, GroupRun};
 use crate::pipeline::batch::plan::Plan;
 use crate::pipeline::batch::reasons;
-use crate::pipeline::batch::recovery::{Ending, Step, next_step};
 use crate::pipeline::delivery::{Decision, Delivery};
+
+/// How often messages are repeated. InnoDB resolves a deadlock against the smaller transaction, so a message that runs
+/// alone loses to every other worker's batch.
+const MAX_REPEATS: u32 = 5;
+
+/// The error of the transaction around a pass, or that of the pass itself.
+type GroupError<E> = DeliveryError<Option<Failure<E>>>;
 
 pub(super) struct Progress<'p, DB: Database, T, E> {
     pool: &'p Pool<DB>,
@@ -27,9 +33,9 @@ pub(super) struct Progress<'p, DB: Database, T, E> {
     /// The last group that had to be repeated, and how often.
     repeated: Vec<usize>,
     repeats: u32,
-    /// See [`Step::ReportProvisionally`].
+    /// A message whose failure is withdrawn if the messages before it fail, since they may have caused it.
     provisional: Option<usize>,
-    /// The error with which the database refused the last group. See [`Step::TryAlone`].
+    /// The error with which the database refused the last group. If a message then succeeds alone, it refuses only to share.
     refusal: Option<String>,
     /// Whether a group has used up the `wait`. Later groups do not wait again.
     has_waited: bool,
@@ -106,13 +112,15 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
         }
     }
 
-    /// Applies the step that follows a failed group.
+    /// Decides what follows a failed group.
+    ///
+    /// The error is discarded and the messages run again, unless a message ran alone or may have committed something.
     pub(super) fn group_failed(
         &mut self,
         group: &Group,
         run: &GroupRun,
         delivery: &Delivery<'_>,
-        error: DeliveryError<Option<Failure<E>>>,
+        error: GroupError<E>,
     ) {
         let own_error = error.as_library_error();
         let ending = run.ending::<DB>(delivery, own_error);
@@ -124,50 +132,68 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
         {
             message.failure = None;
         }
-        match (next_step(run.sharing, ending, self.repeats), error) {
-            (Step::Repeat, _) => {
-                self.repeated.clone_from(&group.indexes);
-                self.repeats += 1;
-                if run.sharing == Sharing::Alone {
-                    // If it joined a group again, its count would start over.
-                    self.plan.split(&group.indexes, Some(0));
-                } else {
-                    run.restrict_sharing(self.repeats);
-                }
-            }
-            (Step::Split, _) => self.plan.split(&group.indexes, run.suspect(delivery)),
-            (Step::TryAlone, error) => {
+        let is_alone = run.sharing == Sharing::Alone;
+        match ending {
+            Ending::Outage => self.abort(error),
+            Ending::Refused if is_alone => self.abort(error),
+            Ending::Refused => {
                 // Any other error comes from the connection, and says nothing about sharing.
-                self.refusal = error.as_library_error().and_then(server_reply);
+                self.refusal = own_error.and_then(server_reply);
                 self.plan.split(&group.indexes, Some(0));
             }
-            (Step::Abort, DeliveryError::Library(error)) => self.messages.abort(error),
-            (Step::Abort, DeliveryError::Handler(_)) => unreachable!("only the library's own error shows an outage"),
-            (step @ (Step::Report | Step::ReportProvisionally), error) => {
-                let offset = run.started.last().copied().unwrap_or(0);
-                self.plan.split(&group.indexes, Some(offset));
-                self.provisional = (step == Step::ReportProvisionally).then_some(group.indexes[offset]);
-                if let Some(message) = &mut self.messages.pending[group.indexes[offset]] {
-                    message.failure = Some(match error {
-                        DeliveryError::Library(error) => error.into(),
-                        DeliveryError::Handler(Some(failure)) => failure,
-                        // The handler has no error of its own, although its work is gone.
-                        DeliveryError::Handler(None) => {
-                            let consumer = message.claim.consumer;
-                            sqlx::Error::from(Error::TransactionLost { consumer, claim_kept: false }).into()
-                        }
-                    });
-                }
+            Ending::Conflict if self.repeats < MAX_REPEATS => self.repeat(group, run),
+            Ending::PossibleDeadlock if self.repeats == 0 => self.repeat(group, run),
+            Ending::RolledBack | Ending::Conflict if !is_alone => {
+                self.plan.split(&group.indexes, run.suspect(delivery))
             }
-            (Step::FailExposed(count), _) => {
-                let exposed = &run.started[run.started.len() - count..];
+            Ending::RolledBack | Ending::Conflict | Ending::PossibleDeadlock | Ending::EndedEarly { exposed: 1 } => {
+                self.fail_last(group, run, error);
+            }
+            Ending::Undone => self.provisional = Some(self.fail_last(group, run, error)),
+            Ending::EndedEarly { exposed } => {
+                let exposed = &run.started[run.started.len() - exposed..];
                 self.fail_now(group, exposed, |consumer| Error::BatchInterrupted { consumer });
             }
-            (Step::FailClaimed, _) => {
+            Ending::CommittedEarly => {
                 let claimed: Vec<_> = delivery.new_messages().collect();
                 self.fail_now(group, &claimed, |consumer| Error::TransactionLost { consumer, claim_kept: true });
             }
         }
+    }
+
+    fn abort(&mut self, error: GroupError<E>) {
+        let DeliveryError::Library(error) = error else { unreachable!("only the library's own error shows an outage") };
+        self.messages.abort(error);
+    }
+
+    /// Runs the group again, under the restriction that it caused.
+    fn repeat(&mut self, group: &Group, run: &GroupRun) {
+        self.repeated.clone_from(&group.indexes);
+        self.repeats += 1;
+        if run.sharing == Sharing::Alone {
+            // If it joined a group again, its count would start over.
+            self.plan.split(&group.indexes, Some(0));
+        } else {
+            run.restrict_sharing(self.repeats);
+        }
+    }
+
+    /// Gives the error to the last message that ran, and returns its index. The messages before it run again.
+    fn fail_last(&mut self, group: &Group, run: &GroupRun, error: GroupError<E>) -> usize {
+        let offset = run.started.last().copied().unwrap_or(0);
+        let (index, consumer) = (group.indexes[offset], group.claims[offset].consumer);
+        self.plan.split(&group.indexes, Some(offset));
+        if let Some(message) = &mut self.messages.pending[index] {
+            message.failure = Some(match error {
+                DeliveryError::Library(error) => error.into(),
+                DeliveryError::Handler(Some(failure)) => failure,
+                // The handler has no error of its own, although its work is gone.
+                DeliveryError::Handler(None) => {
+                    sqlx::Error::from(Error::TransactionLost { consumer, claim_kept: false }).into()
+                }
+            });
+        }
+        index
     }
 
     fn fail_now(&mut self, group: &Group, offsets: &[usize], error: fn(&'static str) -> Error) {

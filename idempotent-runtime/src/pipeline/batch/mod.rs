@@ -6,8 +6,7 @@
 //! | module | job |
 //! |---|---|
 //! | `plan` | which messages form the next group |
-//! | `group_run` | keeps the messages of a group apart, and records why it stopped |
-//! | `recovery` | what follows a failed group |
+//! | `group_run` | keeps the messages of a group apart, records why it stopped, and says how its transaction ended |
 //! | `contention` | makes batches that block each other take turns, or stop sharing |
 //! | `subtransactions` | how many messages fit PostgreSQL's limit |
 //! | `reasons` | what the log says about sharing less |
@@ -16,7 +15,4 @@ pub(crate) mod contention;
 pub(crate) mod group_run;
 pub(crate) mod plan;
 pub(crate) mod reasons;
-pub(crate) mod recovery;
-#[cfg(test)]
-mod recovery_tests;
 mod subtransactions;

@@ -1,14 +1,34 @@
-//! Works out, from what a group's run recorded, how its transaction ended.
+//! Works out, from why a pass stopped and from what the rollback found, how its transaction ended.
 
 use sqlx::error::ErrorKind;
 
 use super::{GroupRun, Stop};
 use crate::error::Error;
 use crate::pipeline::batch::contention::Sharing;
-use crate::pipeline::batch::recovery::Ending;
 use crate::pipeline::delivery::{Delivery, Loss};
 use crate::store::batch::BatchStore;
 use crate::store::errors::ErrorClass;
+
+/// How the transaction of a failed group ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ending {
+    /// It left nothing behind.
+    RolledBack,
+    /// It left nothing behind, and other transactions were the cause.
+    Conflict,
+    /// A statement failed amid contention. On PostgreSQL, nothing more shows of a deadlock with another batch.
+    PossibleDeadlock,
+    /// It left nothing behind. The last handler returned `Ok` after its nested `begin()` was cancelled or failed.
+    Undone,
+    /// It was rolled back under the handler. The last `exposed` messages that ran may have written without it.
+    EndedEarly { exposed: usize },
+    /// A handler committed it, and with it the claims of the whole group.
+    CommittedEarly,
+    /// The database failed it outside the handlers, for a reason that no particular message explains.
+    Refused,
+    /// The pool has no connection, or the reply to a shared commit was lost.
+    Outage,
+}
 
 impl GroupRun {
     /// Works out how a failed group ended. `error` is `None` if the pass stopped and the rollback found nothing worse.

@@ -8,9 +8,9 @@ use sqlx::Connection as _;
 use sqlx_core::transaction::TransactionManager as _;
 use tokio::time::Instant;
 
+pub(crate) use self::ending::Ending;
 use super::contention::{Contention, SAVING_PER_MESSAGE, Sharing};
 use super::reasons;
-use super::recovery::MAX_CONFLICTS;
 use super::subtransactions::Usage;
 use crate::pipeline::commit::drain;
 use crate::pipeline::delivery::{Verdict, Work};
@@ -24,6 +24,9 @@ use crate::store::timeout::{MAX_LOCK_WAIT, with_timeout};
 /// How long a handler may run in a shared transaction. It may be waiting for the group's own locks through another
 /// connection, which no database detects. And after an earlier handler has abandoned a statement, sqlx can wait forever.
 const TIME_LIMIT: Duration = Duration::from_secs(2);
+
+/// How many conflicts in a row a batch tolerates before it stops sharing.
+const MAX_CONFLICTS: u32 = 3;
 
 /// One pass of the handler over a group. A message that runs alone gets the transaction of a single delivery.
 pub(crate) struct GroupRun {

@@ -144,7 +144,7 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
             Ending::Conflict if self.repeats < MAX_REPEATS => self.repeat(group, run),
             Ending::PossibleDeadlock if self.repeats == 0 => self.repeat(group, run),
             Ending::RolledBack | Ending::Conflict if !is_alone => {
-                self.plan.split(&group.indexes, run.suspect(delivery))
+                self.plan.split(&group.indexes, run.suspect(delivery));
             }
             Ending::RolledBack | Ending::Conflict | Ending::PossibleDeadlock | Ending::EndedEarly { exposed: 1 } => {
                 self.fail_last(group, run, error);

@@ -1,8 +1,10 @@
 //! `testing::check` accepts idempotent handlers and reports faulty ones.
 
 use std::cell::{Cell, OnceCell};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use idempotent_runtime::{Outcome, deliver, join, testing};
 use sqlx::Executor as _;
 use sqlx::pool::PoolOptions;
@@ -45,17 +47,34 @@ async fn a_handler_passes_although_its_first_run_is_slow_and_its_test_creates_a_
     assert_eq!(world.effects().await, world.claims().await);
 }
 
+/// On MySQL, the caller's connection hangs if it is cancelled while it prepares a statement.
 #[tokio::test]
-async fn a_joined_handler_with_consecutive_numbers_passes_on_a_pool_of_one_connection() {
-    let world = World::with(PoolOptions::new().max_connections(1)).await;
-    let first = OnceCell::new();
-    let deliver = async |n: u64| {
-        let claim = claim(&n.to_string()).sequence("ledger", n - first.get_or_init(|| n)).consecutive_from(0);
-        let mut tx = world.pool.begin().await?;
-        let outcome = join(&mut tx, &claim, async |tx| record(tx, "m").await).await?;
-        tx.commit().await.map(|()| outcome)
-    };
-    testing::check(&world.pool, deliver).await.unwrap();
+async fn a_joined_handler_with_consecutive_numbers_passes_and_costs_no_connection() {
+    static OPENED: AtomicU32 = AtomicU32::new(0);
+
+    for connections in [1, 2] {
+        let options = PoolOptions::new().max_connections(connections).after_connect(|_, _| {
+            OPENED.fetch_add(1, Ordering::Relaxed);
+            Box::pin(async { Ok(()) })
+        });
+        let world = World::with(options).await;
+        drop(join_all((0..connections).map(|_| world.pool.acquire())).await);
+        OPENED.store(0, Ordering::Relaxed);
+
+        let first = OnceCell::new();
+        let deliver = async |n: u64| {
+            let claim = claim(&n.to_string()).sequence("ledger", n - first.get_or_init(|| n)).consecutive_from(0);
+            let mut tx = world.pool.begin().await?;
+            let outcome = join(&mut tx, &claim, async |tx| {
+                sqlx::query("SELECT count(*) FROM effects").fetch_one(&mut **tx).await?;
+                record(tx, "m").await
+            });
+            let outcome = outcome.await?;
+            tx.commit().await.map(|()| outcome)
+        };
+        testing::check(&world.pool, deliver).await.unwrap();
+        assert_eq!(OPENED.load(Ordering::Relaxed), 0, "with {connections} connections");
+    }
 }
 
 #[tokio::test]
@@ -85,6 +104,21 @@ async fn an_effect_outside_the_transaction_is_found() {
     };
     let error = testing::check(&world.pool, deliver).await.unwrap_err().to_string();
     assert!(error.contains("writes outside the handler's transaction") && error.contains("effects"), "{error}");
+}
+
+/// The write changes something only once for each message, before the handler runs, so only a cancellation shows it.
+#[tokio::test]
+async fn a_write_that_commits_before_the_handler_is_found() {
+    let world = World::new().await;
+    let last = Cell::new(None);
+    let deliver = async |n: u64| {
+        if last.replace(Some(n)) != Some(n) {
+            world.run("INSERT INTO effects VALUES ('before')").await;
+        }
+        world.deliver(&n.to_string()).await
+    };
+    let error = testing::check(&world.pool, deliver).await.unwrap_err().to_string();
+    assert!(error.contains("cancelled and redelivered changed the tables more than once"), "{error}");
 }
 
 /// Asserts that the check names `table` if a redelivery runs `statement` outside the transaction.

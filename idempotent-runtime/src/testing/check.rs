@@ -2,9 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::future::poll_fn;
-use std::pin::pin;
-use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -19,8 +16,11 @@ use crate::store::token::random_token;
 
 const CONCURRENT_DELIVERIES: usize = 8;
 
+/// A leaked write may change something only for the first message, or only for some of the later ones.
+const ROLLED_BACK_MESSAGES: u64 = 6;
+
 /// The number of awaits varies between deliveries, so a single message might never be cancelled at the one that matters.
-const CANCELLED_MESSAGES: u64 = 8;
+const CANCELLED_MESSAGES: u64 = 4;
 
 /// Longer than the library and sqlx together take to give up on a connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -36,11 +36,12 @@ const HELPER_USES_POOL: &str = "a helper uses a pool instead of the handler's tr
 /// `deliver` builds a message from a number and delivers it. The same number must give the same message. The numbers
 /// differ on every run. It must await the handler itself, because a spawned task cannot be rolled back or cancelled.
 ///
-/// 1. The handler's first run is rolled back after it has returned. That must not change any table.
-/// 2. That message is delivered twice more. Its last delivery must not change any table. Both steps are repeated with a
-///    second message.
-/// 3. One message is delivered eight times concurrently. Only one delivery may process it.
-/// 4. Several messages are cancelled at each await in turn and redelivered. Each may change the tables only once.
+/// 1. The handler's very first run is rolled back after it has returned. That must not change any table.
+/// 2. That message is delivered twice. The second delivery must not change any table. Both steps are repeated with
+///    several messages.
+/// 3. Several messages are cancelled at each await from the handler's start on, and redelivered. Each may change the
+///    tables only once.
+/// 4. One message is delivered eight times concurrently. Only one delivery may process it.
 ///
 /// A delivery may take any time, but it fails the check if it is waiting for a lock after 20 seconds. That happens when
 /// a helper uses the pool for a row that the handler has locked. To find helpers that only read through the pool,
@@ -90,18 +91,18 @@ where
     E: Debug,
 {
     // At most 53 bits, so that it survives being stored as a JSON number.
-    let first = random_token().unsigned_abs() >> 10;
+    let mut message = random_token().unsigned_abs() >> 10;
     let check = Check { pool, deliver };
 
-    // A leaked write may change something only for the first message, or only once an earlier one has committed.
-    check.rollback_and_redelivery(first).await?;
-    check.rollback_and_redelivery(first + 1).await?;
-
-    check.concurrent_delivery(first + 2).await?;
-    for offset in 0..CANCELLED_MESSAGES {
-        check.cancellation(first + 3 + offset).await?;
+    for _ in 0..ROLLED_BACK_MESSAGES {
+        check.rollback_and_redelivery(message).await?;
+        message += 1;
     }
-    Ok(())
+    for _ in 0..CANCELLED_MESSAGES {
+        check.cancellation(message).await?;
+        message += 1;
+    }
+    check.concurrent_delivery(message).await
 }
 
 struct Check<'p, DB: Database, F> {
@@ -133,13 +134,13 @@ impl<DB: Database, T, E: Debug, F: AsyncFn(u64) -> Result<Outcome<T>, E>> Check<
     /// Checks that a rollback undoes all of the handler's writes. Returns the result of the first delivery that ends.
     async fn deliver_after_rollback(&self, message: u64) -> sqlx::Result<Result<Outcome<T>, E>> {
         // This lets `deliver` create its fixtures, which are not the handler's writes.
-        if let Some(result) = self.watch(cancel_at(Stage::BeforeHandler, (self.deliver)(message))).await? {
+        if let Some(result) = self.watch(cancel_at(Stage::BeforeHandler, 0, (self.deliver)(message))).await? {
             return Ok(result.inspect(|_| {
                 tracing::warn!("`testing::check` cannot roll back a handler that runs in another task");
             }));
         }
         let before = Snapshot::read(self.pool).await?;
-        if let Some(result) = self.watch(cancel_at(Stage::BeforeCommit, (self.deliver)(message))).await? {
+        if let Some(result) = self.watch(cancel_at(Stage::BeforeCommit, 0, (self.deliver)(message))).await? {
             return Ok(result);
         }
         match before.first_difference(&Snapshot::read(self.pool).await?) {
@@ -151,28 +152,21 @@ impl<DB: Database, T, E: Debug, F: AsyncFn(u64) -> Result<Outcome<T>, E>> Check<
         }
     }
 
-    async fn concurrent_delivery(&self, message: u64) -> sqlx::Result<()> {
-        let results = self.watch(join_all((0..CONCURRENT_DELIVERIES).map(|_| (self.deliver)(message)))).await?;
-        let processed = results.iter().flatten().filter(|outcome| outcome.is_processed()).count();
-        if processed == 1 {
-            return Ok(());
-        }
-        let cause = match results.iter().find_map(|result| result.as_ref().err()) {
-            Some(error) => describe(error),
-            None if processed == 0 => "another message has the same key or sequence number".to_owned(),
-            None => "the key differs between deliveries".to_owned(),
-        };
-        fail(format!("{processed} of {CONCURRENT_DELIVERIES} concurrent deliveries processed the message: {cause}"))
-    }
-
     async fn cancellation(&self, message: u64) -> sqlx::Result<()> {
         let mut before = Snapshot::read(self.pool).await?;
+        // On MySQL, a connection that the caller of a `join` owns can hang for good if it is cancelled while preparing
+        // a statement. So every connection prepares them now, and no `acquire` is cancelled, which would close one.
+        for _ in 0..self.pool.size() {
+            self.watch(cancel_at(Stage::BeforeCommit, 0, (self.deliver)(message))).await?;
+            wait_until_idle(self.pool).await?;
+        }
+
         let mut changes = Vec::new();
-        for polls in 1.. {
-            let result = self.watch(cancel_after(polls, (self.deliver)(message))).await?;
+        for awaits in 1.. {
+            let result = self.watch(cancel_at(Stage::BeforeHandler, awaits, (self.deliver)(message))).await?;
             let after = Snapshot::read(self.pool).await?;
             if let Some(table) = before.first_difference(&after) {
-                changes.push(format!("{table} (cancelled at await {polls})"));
+                changes.push(format!("{table} (cancelled at await {awaits})"));
             }
             before = after;
 
@@ -189,6 +183,20 @@ impl<DB: Database, T, E: Debug, F: AsyncFn(u64) -> Result<Outcome<T>, E>> Check<
             ));
         }
         Ok(())
+    }
+
+    async fn concurrent_delivery(&self, message: u64) -> sqlx::Result<()> {
+        let results = self.watch(join_all((0..CONCURRENT_DELIVERIES).map(|_| (self.deliver)(message)))).await?;
+        let processed = results.iter().flatten().filter(|outcome| outcome.is_processed()).count();
+        if processed == 1 {
+            return Ok(());
+        }
+        let cause = match results.iter().find_map(|result| result.as_ref().err()) {
+            Some(error) => describe(error),
+            None if processed == 0 => "another message has the same key or sequence number".to_owned(),
+            None => "the key differs between deliveries".to_owned(),
+        };
+        fail(format!("{processed} of {CONCURRENT_DELIVERIES} concurrent deliveries processed the message: {cause}"))
     }
 
     /// Awaits a delivery, and fails if it is blocked.
@@ -264,17 +272,4 @@ async fn wait_until_idle<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
         sleep(Duration::from_millis(10)).await;
     }
     Ok(())
-}
-
-/// Polls a future at most `polls` times, then drops it. Returns `None` if it had not completed.
-async fn cancel_after<F: Future>(mut polls: u32, future: F) -> Option<F::Output> {
-    let mut future = pin!(future);
-    poll_fn(|context| {
-        polls -= 1;
-        match future.as_mut().poll(context) {
-            Poll::Pending if polls == 0 => Poll::Ready(None),
-            poll => poll.map(Some),
-        }
-    })
-    .await
 }

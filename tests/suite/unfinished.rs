@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use idempotent_runtime::{Claim, deliver, deliver_batch, deliver_each, join};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tokio::sync::Notify;
+use tokio::time::timeout;
 
-use crate::suite::harness::{World, claim, drop_after};
+use crate::suite::harness::{World, claim};
 use crate::suite::log;
 
 /// Runs `work`, and returns the counts of its messages by outcome. Counters that stay at zero are left out.
@@ -78,7 +80,12 @@ async fn a_delivery_that_is_dropped_in_its_body_is_cancelled() {
 async fn other_deliveries_are_not_cancelled() {
     let world = World::new().await;
     let counts = count_outcomes(async {
-        assert!(drop_after(1, Box::pin(world.deliver("dropped before its body"))).await.is_none());
+        // This one is dropped while it waits for its claim.
+        let mut holder = world.pool.begin().await.unwrap();
+        claim("held").insert(&mut holder).await.unwrap();
+        timeout(Duration::from_millis(50), Box::pin(world.deliver("held"))).await.unwrap_err();
+        holder.rollback().await.unwrap();
+
         for result in [Err(sqlx::Error::RowNotFound), Ok(()), Ok(())] {
             let _ = deliver(&world.pool, &claim("m"), async |_| result).await;
         }

@@ -1,7 +1,8 @@
 //! The first request of an inner `join` opens a cursor, whose name later deliveries use again.
 
 use idempotent_runtime::{Outcome, join};
-use sqlx::Executor as _;
+use servers::Proxy;
+use sqlx::{Executor as _, PgPool};
 
 use crate::suite::harness::{Tx, World, claim, deliver_to, drop_after, record};
 
@@ -11,7 +12,6 @@ async fn deliver_after_cancellations(tx: &mut Tx<'_>, prefix: &str) -> sqlx::Res
         let [outer, inner] = ["outer", "inner"].map(|name| claim(&format!("{prefix} {name} {round}")));
         let delivery = join(tx, &outer, async |tx| {
             for _ in 0..2 {
-                // On a runtime with one thread, no reply is read during the poll that sends the request.
                 assert!(drop_after(1, join(tx, &inner, async |tx| record(tx, "cancelled").await)).await.is_none());
                 tx.execute("SELECT 1").await?;
             }
@@ -25,9 +25,12 @@ async fn deliver_after_cancellations(tx: &mut Tx<'_>, prefix: &str) -> sqlx::Res
 #[tokio::test]
 async fn a_join_that_is_cancelled_at_its_first_request_does_not_fail_later_ones() {
     let world = World::new().await;
-    let mut tx = world.pool.begin().await.unwrap();
+    // The proxy runs on the test's only thread, so no reply can arrive during the poll that sends its request.
+    let proxy = Proxy::start(world.database.url()).await;
+    let pool = PgPool::connect(proxy.url()).await.unwrap();
+    let mut tx = pool.begin().await.unwrap();
     deliver_after_cancellations(&mut tx, "application").await.unwrap();
     tx.commit().await.unwrap();
-    deliver_to(&world.pool, "m", async |tx| deliver_after_cancellations(tx, "handler").await).await.unwrap();
+    deliver_to(&pool, "m", async |tx| deliver_after_cancellations(tx, "handler").await).await.unwrap();
     assert_eq!((world.effects().await, world.claims().await), (6, 13));
 }

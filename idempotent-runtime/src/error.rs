@@ -289,7 +289,7 @@ impl DatabaseError for Error {
 
 /// An [`Error`] that an outage or contention caused. Downcasting finds the error inside it.
 #[derive(Debug, thiserror::Error)]
-#[error(transparent)]
+#[error("after a lost connection or a deadlock, {0}")]
 pub(crate) struct Transient(pub(crate) Error);
 
 impl DatabaseError for Transient {

@@ -31,7 +31,7 @@ use crate::store::errors::{Fault, fault};
 /// | read-only, as after a failover | 25006 | 1290, 1792, 1836 | `READONLY` |
 /// | shutting down or not ready | 57P01, 57P02, 57P03 | 1047, 1053, 3032 | |
 /// | too many connections | 53300 | 1040, 1203, 1226 | |
-/// | lost connection | class 08 (08P01 only if fatal), 25P03, 25P04, 40003, 57P05 | 1152, 1158 to 1161, 1927, 3169, 4031 | |
+/// | lost connection | class 08 (08P01 only if fatal), 25P03, 25P04, 40003, 57P05 | 1152, 1158 to 1161, 1927, 3169, 4031 (MySQL) | |
 ///
 /// An error that is marked with [`dead_letter`](crate::dead_letter) is never transient. A transient error can still
 /// repeat, as when a statement always outlasts its timeout, so keep an attempt limit.

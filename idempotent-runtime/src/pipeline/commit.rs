@@ -13,7 +13,7 @@ use crate::store::guard::Cleanup;
 use crate::store::interface::{Condition, Store};
 use crate::store::request::{execute, execute_checked, fetch_last_value};
 use crate::store::rows::{NewClaim, NewPosition, NewValue};
-use crate::store::timeout::{CANCELLED_STATEMENT_TIMEOUT, with_timeout};
+use crate::store::timeout::with_timeout;
 
 /// An open transaction that has claimed at least one message.
 pub(crate) struct Claimed<'c, DB: Store> {
@@ -43,7 +43,7 @@ impl<DB: Store> Claimed<'_, DB> {
             let _ = drain(&mut *self.transaction).await;
             execute::<DB>(&mut self.transaction, DB::CHECK_SENTINEL).await
         };
-        if let Ok(Err(error)) = timeout(CANCELLED_STATEMENT_TIMEOUT, check).await
+        if let Ok(Err(error)) = timeout(DB::CANCELLED_STATEMENT_TIMEOUT, check).await
             && DB::is_sentinel_missing(&error)
         {
             delivery.loss = Some(Loss::Ended);

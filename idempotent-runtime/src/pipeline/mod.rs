@@ -23,4 +23,4 @@ pub(crate) mod nesting;
 mod pools;
 pub(crate) mod savepoint;
 mod sequence;
-mod waiting;
+pub(crate) mod waiting;

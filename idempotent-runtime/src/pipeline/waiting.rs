@@ -109,7 +109,7 @@ pub(super) fn affordable_lock_wait<DB: Store>(pool: &Pool<DB>) -> Duration {
 }
 
 /// Pauses between two attempts. The pause grows with the time that has already passed.
-pub(super) async fn back_off(elapsed: Duration) {
+pub(crate) async fn back_off(elapsed: Duration) {
     sleep((Duration::from_millis(10) + elapsed / 8).min(Duration::from_millis(250))).await;
 }
 

@@ -18,9 +18,6 @@ pub(crate) const MAX_LOCK_WAIT: Duration = Duration::from_secs(5);
 /// [`MAX_LOCK_WAIT`].
 pub(crate) const CLEANUP_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// How long to wait for the statement of a handler that the library has cancelled.
-pub(crate) const CANCELLED_STATEMENT_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// How long the database may take to reply.
 pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_mins(1);
 

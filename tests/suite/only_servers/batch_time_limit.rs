@@ -9,6 +9,7 @@ use servers::{Cut, Proxy, eventually};
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Pool};
 use tokio::time::timeout;
+use url::Url;
 
 use crate::Db;
 use crate::suite::batch::labels;
@@ -16,6 +17,9 @@ use crate::suite::harness::{Tx, World, claim, record};
 
 const IS_POSTGRES: bool = matches!(<Db as sqlx::Database>::NAME.as_bytes(), b"PostgreSQL");
 const SLEEP: &str = if IS_POSTGRES { "pg_sleep" } else { "sleep" };
+
+/// The seconds of a statement that is still running when the library closes its connection.
+const LONG: u8 = if IS_POSTGRES { 9 } else { 4 };
 
 /// Delivers three messages that do not wait for other deliveries. The first run of the last one also does `stall`.
 async fn deliver_stalling(
@@ -65,20 +69,53 @@ async fn a_body_is_cancelled_while_it_reads_rows() {
     world.assert_pool_is_healthy("after a cancelled body").await;
 }
 
-/// The server holds the claims until the statement ends, although its connection has been closed.
+/// Returns a pool of one connection. MySQL refuses a second one. On PostgreSQL, sqlx itself would wait for the limit.
+async fn pool_at_its_limit(world: &World) -> Pool<Db> {
+    let mut url = Url::parse(world.database.url()).unwrap();
+    if !IS_POSTGRES {
+        let name = format!("service_{:x}", fastrand::u64(..));
+        let account = format!("{name}@'127.0.0.1'");
+        world.run(&format!("CREATE USER {account} WITH MAX_USER_CONNECTIONS 1; GRANT ALL ON * TO {account}")).await;
+        url.set_username(&name).unwrap();
+        url.set_password(None).unwrap();
+    }
+    PoolOptions::new().max_connections(1).connect(url.as_str()).await.unwrap()
+}
+
+/// Until the statement ends, its session holds the claims and counts as a connection, although that has been closed.
 #[tokio::test]
-async fn a_statement_that_outlasts_its_connection_does_not_make_messages_in_progress() {
+async fn a_statement_that_outlasts_its_connection_fails_no_message() {
+    let sleep = format!("SELECT {SLEEP}({LONG})");
+    let assert_waits = async |world: &World, pool: &Pool<Db>| {
+        let results = deliver_stalling(pool, async |tx| tx.execute(AssertSqlSafe(&*sleep)).await.map(drop));
+        assert_all_processed(world, &results.await).await;
+    };
+    let (world, limited) = (World::new().await, World::new().await);
+    let limited_pool = pool_at_its_limit(&limited).await;
+    tokio::join!(Box::pin(assert_waits(&world, &world.pool)), Box::pin(assert_waits(&limited, &limited_pool)));
+}
+
+/// On PostgreSQL, the write after the `ROLLBACK` has committed by itself.
+#[tokio::test]
+async fn a_cancelled_body_that_had_rolled_back_is_run_again_only_if_it_left_nothing() {
     let world = World::new().await;
     let sleep = format!("SELECT {SLEEP}(4)");
-    let results = deliver_stalling(&world.pool, async |tx| tx.execute(AssertSqlSafe(&*sleep)).await.map(drop));
-    assert_all_processed(&world, &results.await).await;
+    let results = deliver_stalling(&world.pool, async |tx| {
+        tx.execute("ROLLBACK").await?;
+        record(tx, "after").await?;
+        tx.execute(AssertSqlSafe(&*sleep)).await.map(drop)
+    });
+    let results = results.await;
+    let has_autocommitted = world.number("SELECT count(*) FROM effects WHERE id = 'after'").await == 1;
+    assert_eq!((has_autocommitted, results[2].is_err()), (IS_POSTGRES, IS_POSTGRES), "{results:?}");
 }
 
 #[tokio::test]
 async fn claims_that_a_cancelled_body_committed_do_not_pass_for_duplicates() {
     let commit_and_stall = async |statement: &str| {
         let world = World::new().await;
-        let results = deliver_stalling(&world.pool, async |tx| {
+        let pool = pool_at_its_limit(&world).await;
+        let results = deliver_stalling(&pool, async |tx| {
             tx.execute("COMMIT").await?;
             tx.execute(AssertSqlSafe(statement)).await?;
             pending().await
@@ -89,7 +126,7 @@ async fn claims_that_a_cancelled_body_committed_do_not_pass_for_duplicates() {
             assert_eq!(Disposition::of(&result.unwrap_err()), Disposition::DeadLetter, "{statement}");
         }
     };
-    let sleep = format!("SELECT {SLEEP}(4)");
+    let sleep = format!("SELECT {SLEEP}({LONG})");
     tokio::join!(Box::pin(commit_and_stall("SELECT 1")), Box::pin(commit_and_stall(&sleep)));
 }
 

@@ -6,29 +6,44 @@ use crate::database::Database;
 use crate::pipeline::attempt::{Attempts, Next};
 use crate::pipeline::commit::{claim_was_committed, reject_committed};
 use crate::pipeline::delivery::{Delivery, Mode, Verdict};
+use crate::pipeline::waiting::back_off;
 use crate::store::guard::read;
 use crate::store::timeout::REPLY_TIMEOUT;
 use crate::telemetry::InFlight;
+use crate::transient::is_transient;
 
 /// Waits until the server has ended the transaction of a cancelled handler. Fails if the handler had committed it.
 ///
-/// A server notices a closed connection only when the statement has ended, and holds the claims until then. A rerun
-/// would take them for those of another delivery, and get `InProgress`, or `Duplicate` if they were committed.
+/// A server notices a closed connection only when its statement has ended. Until then, the session holds the claims and
+/// counts towards the account's connection limit. A rerun would get those errors, or `Duplicate` for a committed claim.
+/// An error that outlasts the wait is left for the rerun to find.
 pub(super) async fn confirm_rollback<DB: Database>(pool: &Pool<DB>, abandoned: &Delivery<'_>) -> sqlx::Result<()> {
-    let Some(first) = abandoned.new_messages().next() else { return Ok(()) };
     let in_flight = InFlight::new(&abandoned.span, abandoned.claims);
+    let was_committed = loop {
+        match try_read_back(pool, abandoned).await {
+            Err(error) if is_transient(&error) && in_flight.start.elapsed() < REPLY_TIMEOUT => {
+                back_off(in_flight.start.elapsed()).await;
+            }
+            result => break result.unwrap_or(false),
+        }
+    };
+    in_flight.finish();
+    reject_committed(abandoned.consumer(), Ok(was_committed))
+}
 
-    // Claiming a message is the way to wait for its holder. The new claim is rolled back, and an error is left to the rerun.
-    let claims = [abandoned.claims[first].clone().wait(REPLY_TIMEOUT)];
-    let mut delivery = Delivery::new(&claims, Mode::Batch, abandoned.span.clone());
+/// Returns whether the claims were committed. While the old session holds them, it fails with `InProgress`.
+async fn try_read_back<DB: Database>(pool: &Pool<DB>, abandoned: &Delivery<'_>) -> sqlx::Result<bool> {
+    // Claiming one of the messages is the way to wait for their holder. The new claim is rolled back.
+    let first = abandoned.new_messages().next().unwrap_or(0);
+    let mut delivery = Delivery::new(&abandoned.claims[first..=first], Mode::Batch, abandoned.span.clone());
     let mut attempts = Attempts::new(pool, &delivery);
     while let Err(unclaimed) = DB::begin_and_claim(&mut attempts, &mut delivery).await.map(drop) {
-        let Ok(Next::Retry) = DB::resolve(&mut attempts, &mut delivery, unclaimed).await else { break };
+        match DB::resolve(&mut attempts, &mut delivery, unclaimed).await {
+            Ok(Next::Retry) => {}
+            Err(error) if is_transient(&error) => return Err(error),
+            Ok(Next::Skip) | Err(_) => break,
+        }
     }
     attempts.clean_up().await;
-
-    let find = async |connection: &mut _| claim_was_committed::<DB>(connection, abandoned, Verdict::RollBack).await;
-    let was_committed = read(pool, find).await;
-    in_flight.finish();
-    reject_committed(claims[0].consumer, was_committed)
+    read(pool, async |connection| claim_was_committed::<DB>(connection, abandoned, Verdict::RollBack).await).await
 }

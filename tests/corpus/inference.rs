@@ -200,6 +200,47 @@ async fn own_macros(tx: &mut SqliteTransaction<'_>, id: i64, api: &Api) -> sqlx:
     retry!(sqlx::query(INSERT).execute(connection)).await.map(drop)
 }
 
+macro_rules! counter {
+    ($start:expr) => {
+        struct Counter(i64);
+
+        impl Counter {
+            fn new() -> Self {
+                $start
+            }
+        }
+    };
+}
+
+/// The function has no `Self` of its own.
+#[idempotent(key = "{id}")]
+async fn self_in_a_macro(tx: &mut SqliteTransaction<'_>, id: u64) -> sqlx::Result<()> {
+    counter!(Self(1));
+    tracing::info!(Self = 1);
+    book(tx, Counter::new().0).await
+}
+
+#[idempotent(key = "{id}")]
+async fn self_in_a_local_macro(tx: &mut SqliteTransaction<'_>, id: u64) -> sqlx::Result<()> {
+    macro_rules! start {
+        () => {
+            Self(1)
+        };
+    }
+
+    counter!(start!());
+    book(tx, Counter::new().0).await
+}
+
+#[idempotent(key = "{id}")]
+async fn self_in_a_union(tx: &mut SqliteTransaction<'_>, id: u64) -> sqlx::Result<()> {
+    union Link {
+        next: *const Self,
+    }
+
+    book(tx, 1).await
+}
+
 sends!(|pool: &SqlitePool| generic_constant(pool, 1, &Api));
 sends!(|pool: &SqlitePool| own_begin(pool, 1, &Api));
 sends!(|pool: &SqlitePool, event: &Event| own_query(pool, event));

@@ -8,7 +8,7 @@ use quote::{ToTokens as _, quote_spanned};
 use syn::{Signature, Visibility};
 
 use crate::parse::Template;
-use crate::syntax::{contains_ident, is_primitive, referent};
+use crate::syntax::{contains_ident, is_primitive, is_punct, referent};
 use crate::validate::{Handler, Options};
 
 /// Wraps the expression `claim` in the runtime's check, unless the handler certainly has only one set of types.
@@ -66,11 +66,27 @@ fn message_variables(options: &Options) -> Vec<&Ident> {
 /// Returns whether `Self` certainly exists. An associated function that does not use it is the same for every type.
 fn has_self(handler: &Handler) -> bool {
     let signature = &handler.function.signature;
-    let in_body = |name| contains_ident(handler.function.body.stream(), name);
+    let body = without_macro_input(handler.function.body.stream());
+    let in_body = |name| contains_ident(body.clone(), name);
     signature.receiver().is_some()
         || handler.variables.iter().any(|variable| contains_ident(variable.ty.to_token_stream(), "Self"))
         // `Self` may also belong to an item that the body declares.
-        || (in_body("Self") && !["impl", "trait", "struct", "enum", "fn", "stringify"].into_iter().any(in_body))
+        || (in_body("Self") && !["impl", "trait", "struct", "enum", "union", "macro_rules"].into_iter().any(in_body))
+}
+
+/// Flattens `tokens`, and leaves out the input of macros, where a word can mean anything.
+fn without_macro_input(tokens: TokenStream) -> TokenStream {
+    let mut kept = TokenStream::new();
+    let mut follows_bang = false;
+    for token in tokens {
+        match &token {
+            TokenTree::Group(_) if follows_bang => {}
+            TokenTree::Group(group) => kept.extend(without_macro_input(group.stream())),
+            _ => token.to_tokens(&mut kept),
+        }
+        follows_bang = is_punct(&token, '!');
+    }
+    kept
 }
 
 /// The parameters of an enclosing `impl` are out of sight, so a name of one letter counts as one.

@@ -142,7 +142,9 @@ pub(crate) fn mentions_variable(tokens: TokenStream, name: &Ident) -> bool {
         (_, TokenTree::Group(group)) => mentions_variable(group.stream(), &name),
         (_, TokenTree::Literal(literal)) => {
             let text = literal.to_string();
-            text.contains(&format!("{{{name}")) || text.contains(&format!("{name}$"))
+            let ends_name = |char: char| !char.is_alphanumeric() && char != '_';
+            text.split(&format!("{{{name}")).skip(1).any(|rest| rest.starts_with(ends_name))
+                || text.contains(&format!("{name}$"))
         }
         // A field with the same name.
         ([.., other, dot], _) if is_punct(dot, '.') && !is_punct(other, '.') => false,

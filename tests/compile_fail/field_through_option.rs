@@ -16,7 +16,7 @@ async fn handler(_tx: &mut SqliteTransaction<'_>, event: &Event) -> sqlx::Result
     Ok(())
 }
 
-#[idempotent(key = "{data.id.as_str()}")]
+#[idempotent(key = "{data.id}")]
 async fn optional_parameter(_tx: &mut SqliteTransaction<'_>, data: &Option<Data>) -> sqlx::Result<()> {
     Ok(())
 }

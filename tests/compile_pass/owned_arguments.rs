@@ -151,6 +151,12 @@ async fn beside_an_output<'a>(
 }
 
 #[idempotent(key = "{id}")]
+async fn beside_references(_tx: &mut SqliteTransaction<'_>, id: u8, mut job: (Guard, Vec<&str>)) -> sqlx::Result<()> {
+    job.1.push("a");
+    Ok(())
+}
+
+#[idempotent(key = "{id}")]
 async fn opaque_result(_tx: &mut SqliteTransaction<'_>, id: u8, buffer: Buffer<'_>) -> sqlx::Result<impl Debug> {
     Ok(buffer.0.as_str())
 }
@@ -209,10 +215,11 @@ async fn only_what_the_body_moves_is_dropped_before_the_commit() -> sqlx::Result
     template_moves_a_field(&pool, Order { id: 1, shop: Some("a".into()), memo: String::new(), guard: guard() }).await?;
     beside_a_borrowing_result(&pool, guard(), Buffer(&mut String::new())).await?;
     beside_an_output(&pool, "a", (guard(), Buffer(&mut String::new())), &mut Vec::new()).await?;
+    beside_references(&pool, 1, (guard(), Vec::new())).await?;
     in_a_pattern(&pool, job()).await?;
     owned_items(&pool, vec![guard()]).await?;
     result_borrows_elsewhere(&pool, guard(), "a", &mut String::new()).await?;
-    assert_eq!(take_events(), ["commit", "drop"].repeat(11));
+    assert_eq!(take_events(), ["commit", "drop"].repeat(12));
 
     moved(&pool, guard()).await?;
     other_field_is_moved(&pool, job()).await?;

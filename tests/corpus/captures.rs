@@ -88,6 +88,53 @@ async fn template_moves_a_field(tx: &mut SqliteTransaction<'_>, event: Event) ->
     book(tx, 1).await
 }
 
+struct Login {
+    user: UserId,
+    attempts: Cell<i64>,
+}
+
+struct UserId(u64);
+
+impl Login {
+    fn okta_id(&self) -> u64 {
+        self.user.0
+    }
+
+    fn unwrapped_id(&self) -> u64 {
+        self.user.0
+    }
+
+    fn finish(self) -> u64 {
+        self.user.0
+    }
+}
+
+impl UserId {
+    fn ok_value(&self) -> u64 {
+        self.0
+    }
+
+    fn as_u64(self) -> u64 {
+        self.0
+    }
+}
+
+/// The methods borrow, although their names start like those of methods that consume.
+#[idempotent(key = "{login.okta_id()}:{login.unwrapped_id()}:{login.user.ok_value()}")]
+async fn borrowing_templates(tx: &mut SqliteTransaction<'_>, login: Login) -> sqlx::Result<()> {
+    book(tx, login.attempts.get()).await
+}
+
+#[idempotent(key = "{login.user.as_u64()}")]
+async fn consuming_conversion(tx: &mut SqliteTransaction<'_>, login: Login) -> sqlx::Result<()> {
+    book(tx, 1).await
+}
+
+#[idempotent(key = "{login.finish()}")]
+async fn longer_name_in_a_format_string(tx: &mut SqliteTransaction<'_>, login: Login, logins: u8) -> sqlx::Result<()> {
+    note(tx, format!("{logins}")).await
+}
+
 struct Writer<'a> {
     text: &'a mut String,
 }
@@ -166,5 +213,6 @@ sends!(|pool: &SqlitePool, job: Job| job.by_value(pool));
 sends!(|pool: &SqlitePool, job: Arc<Job>| job.by_arc(pool));
 sends!(|pool: &SqlitePool, job: Job| job.generated(pool));
 sends!(|pool: &SqlitePool, event: Event| template_moves_a_field(pool, event));
+sends!(|pool: &SqlitePool, login: Login| borrowing_templates(pool, login));
 sends!(|pool: &SqlitePool, writer: Writer<'_>| writer.rebuilt(pool, 1));
 sends!(|pool: &SqlitePool| argument_borrows_a_local(pool, String::new(), None, Vec::new(), ""));

@@ -110,15 +110,16 @@ fn is_owned(variable: &Variable) -> bool {
 fn is_moved_by_template(variable: &Variable, options: &Options) -> bool {
     options.fields_of(&variable.name).any(|field| {
         let Some(Step::Call(method)) = field.first_operation() else { return false };
-        ["into", "unwrap", "ok", "flatten"].iter().any(|prefix| method.to_string().starts_with(prefix))
+        let name = method.to_string();
+        matches!(name.split('_').next(), Some("into" | "unwrap")) || name == "ok" || name == "flatten"
     })
 }
 
 /// Matches types such as `Option<&str>` and `Vec<&str>`, in which the body may store a reference to its own variables.
-/// A guard has a lifetime argument instead.
+/// A type with a lifetime argument or a second component may hold a guard.
 fn holds_references(variable: &Variable) -> bool {
     let ty = text(&variable.ty);
-    variable.is_whole_parameter && ty.contains("<&") && !ty.contains("<'")
+    variable.is_whole_parameter && ty.contains("<&") && !ty.contains("<'") && !ty.contains(',')
 }
 
 /// Returns whether the body may hand out a borrow through a mutable reference in `variable`, as in `Buffer<'a>`. Such a

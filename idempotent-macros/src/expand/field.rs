@@ -30,10 +30,10 @@ pub(super) fn identifying_reference(field: &Field, options: &Options) -> TokenSt
 }
 
 /// Counts the leading `.field` steps that can be read through a shared reference to the whole variable. There are none
-/// if any of its fields has a method that might take its receiver by value.
+/// if any of its fields has a method, which might take its receiver by value.
 fn explained_members(field: &Field, options: &Options) -> usize {
     let mut operations = options.fields_of(&field.root).filter_map(Field::first_operation);
-    if operations.any(|step| matches!(step, Step::Call(_)) && !step.is_conversion()) {
+    if operations.any(|step| matches!(step, Step::Call(_))) {
         return 0;
     }
     field.steps.iter().take_while(|step| matches!(step, Step::Member(_))).count()

@@ -67,7 +67,7 @@ impl Field {
 
 impl Step {
     /// Matches the standard methods that borrow a value and return it in another form.
-    pub(crate) fn is_conversion(&self) -> bool {
+    fn is_conversion(&self) -> bool {
         const METHODS: &[&str] =
             &["as_bytes", "as_deref", "as_i64", "as_ref", "as_str", "as_u64", "clone", "to_owned", "to_string"];
         matches!(self, Self::Call(method) if METHODS.iter().any(|name| method == name))

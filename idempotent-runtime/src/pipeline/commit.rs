@@ -35,8 +35,8 @@ impl<DB: Store> Claimed<'_, DB> {
         }
     }
 
-    /// Leaves the rollback to the closing of the connection, so that the claims stay locked until the whole session has
-    /// ended. Before that, it briefly tries to find out whether the transaction had ended early.
+    /// Leaves the rollback to the closing of the connection. Before that, it briefly tries to find out whether the
+    /// transaction had ended early.
     async fn abandon(&mut self, delivery: &mut Delivery<'_>) -> sqlx::Result<()> {
         self.cleanup.condition = Condition::Unusable;
         let check = async {

@@ -33,8 +33,9 @@ const HELPER_USES_POOL: &str = "a helper uses a pool instead of the handler's tr
 
 /// Checks a handler against rollback, redelivery, concurrent delivery and cancellation.
 ///
-/// `deliver` builds a message from a number and delivers it. The same number must give the same message. The numbers
-/// differ on every run. It must await the handler itself, because a spawned task cannot be rolled back or cancelled.
+/// `deliver` builds a message from a number and delivers it. The same number must give the same message. The check uses
+/// about a dozen consecutive numbers, which differ on every run. `deliver` must await the handler itself, because a spawned
+/// task cannot be rolled back or cancelled.
 ///
 /// 1. The handler's very first run is rolled back after it has returned. That must not change any table.
 /// 2. That message is delivered twice. The second delivery must not change any table. Both steps are repeated with

@@ -163,7 +163,7 @@ impl<DB: Database, T, E: Debug, F: AsyncFn(u64) -> Result<Outcome<T>, E>> Check<
         }
 
         let mut changes = Vec::new();
-        for awaits in 1.. {
+        for awaits in 0.. {
             let result = self.watch(cancel_at(Stage::BeforeHandler, awaits, (self.deliver)(message))).await?;
             let after = Snapshot::read(self.pool).await?;
             if let Some(table) = before.first_difference(&after) {

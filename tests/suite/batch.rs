@@ -9,6 +9,7 @@ use sqlx::pool::PoolOptions;
 use sqlx::{Executor as _, Transaction};
 
 use crate::Db;
+use crate::suite::frozen_clock::FrozenClock;
 use crate::suite::harness::{After, World, claim, drop_after, random, record};
 
 #[derive(Clone, Copy, Debug)]
@@ -81,6 +82,7 @@ async fn each_message_gets_its_own_result() {
 #[tokio::test]
 async fn the_messages_share_one_commit() {
     let world = World::new().await;
+    let _clock = FrozenClock::start();
     let claims = (0..5).map(|id| Claim::new("tests", id));
     let results = deliver_batch(&world.pool, claims, async |tx, _| {
         assert_eq!(world.effects().await, 0);

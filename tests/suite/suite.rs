@@ -12,6 +12,8 @@ mod disposition;
 mod duplicates;
 mod each;
 mod fingerprint;
+#[path = "../docs/handlers/batches/frozen_clock.rs"]
+pub(crate) mod frozen_clock;
 pub(crate) mod harness;
 mod join;
 mod keys;

@@ -4,8 +4,6 @@ mod cancelled_joins;
 mod citus;
 mod commit;
 mod deferred_in_batch;
-#[path = "../../docs/handlers/batches/frozen_clock.rs"]
-mod frozen_clock;
 mod pgbouncer;
 mod renamed_savepoints;
 mod server_log;

@@ -8,8 +8,8 @@ use idempotent_runtime::{Claim, deliver_batch, join};
 use sqlx::{Connection as _, Executor as _};
 use tokio::time::resume;
 
-use super::frozen_clock::FrozenClock;
 use crate::suite::batch::reasons_for_not_sharing;
+use crate::suite::frozen_clock::FrozenClock;
 use crate::suite::harness::{Tx, World, record};
 use crate::suite::log;
 

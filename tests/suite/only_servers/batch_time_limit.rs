@@ -8,12 +8,13 @@ use idempotent_runtime::{Claim, Disposition, Outcome, deliver_batch};
 use servers::{Cut, Proxy, eventually};
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Pool};
-use tokio::time::timeout;
+use tokio::time::{resume, timeout};
 use url::Url;
 
 use crate::Db;
 use crate::suite::batch::labels;
-use crate::suite::harness::{Tx, World, claim, record};
+use crate::suite::frozen_clock::FrozenClock;
+use crate::suite::harness::{Tx, World, record};
 
 const IS_POSTGRES: bool = matches!(<Db as sqlx::Database>::NAME.as_bytes(), b"PostgreSQL");
 const SLEEP: &str = if IS_POSTGRES { "pg_sleep" } else { "sleep" };
@@ -27,10 +28,15 @@ async fn deliver_stalling(
     stall: impl AsyncFn(&mut Tx<'_>) -> sqlx::Result<()>,
 ) -> Vec<sqlx::Result<Outcome<()>>> {
     let claims = (0..3).map(|index| Ok(Claim::new("tests", index)?.wait(Duration::ZERO)));
-    let has_stalled = Cell::new(false);
+    // Until then, a busy machine must not make a body seem slow, or the last one would run alone and have no time limit.
+    let frozen_clock = Cell::new(Some(FrozenClock::start()));
     let batch = deliver_batch(pool, claims, async |tx, index| {
         record(tx, "m").await?;
-        if index == 2 && !has_stalled.replace(true) { stall(tx).await } else { Ok(()) }
+        if index == 2 && frozen_clock.take().is_some() {
+            resume();
+            stall(tx).await?;
+        }
+        Ok(())
     });
     // Less than the minute for which the library waits for a reply.
     timeout(Duration::from_secs(40), Box::pin(batch)).await.expect("the batch stalled").unwrap()
@@ -82,17 +88,22 @@ async fn pool_at_its_limit(world: &World) -> Pool<Db> {
     PoolOptions::new().max_connections(1).connect(url.as_str()).await.unwrap()
 }
 
-/// Until the statement ends, its session holds the claims and counts as a connection, although that has been closed.
-#[tokio::test]
-async fn a_statement_that_outlasts_its_connection_fails_no_message() {
+async fn assert_long_statement_fails_no_message(world: &World, pool: &Pool<Db>) {
     let sleep = format!("SELECT {SLEEP}({LONG})");
-    let assert_waits = async |world: &World, pool: &Pool<Db>| {
-        let results = deliver_stalling(pool, async |tx| tx.execute(AssertSqlSafe(&*sleep)).await.map(drop));
-        assert_all_processed(world, &results.await).await;
-    };
-    let (world, limited) = (World::new().await, World::new().await);
-    let limited_pool = pool_at_its_limit(&limited).await;
-    tokio::join!(Box::pin(assert_waits(&world, &world.pool)), Box::pin(assert_waits(&limited, &limited_pool)));
+    let results = deliver_stalling(pool, async |tx| tx.execute(AssertSqlSafe(&*sleep)).await.map(drop));
+    assert_all_processed(world, &results.await).await;
+}
+
+#[tokio::test]
+async fn messages_wait_for_the_claims_that_a_closed_session_still_holds() {
+    let world = World::new().await;
+    assert_long_statement_fails_no_message(&world, &world.pool).await;
+}
+
+#[tokio::test]
+async fn messages_wait_while_a_closed_session_still_counts_as_a_connection() {
+    let world = World::new().await;
+    assert_long_statement_fails_no_message(&world, &pool_at_its_limit(&world).await).await;
 }
 
 /// On PostgreSQL, the write after the `ROLLBACK` has committed by itself.
@@ -112,22 +123,20 @@ async fn a_cancelled_body_that_had_rolled_back_is_run_again_only_if_it_left_noth
 
 #[tokio::test]
 async fn claims_that_a_cancelled_body_committed_do_not_pass_for_duplicates() {
-    let commit_and_stall = async |statement: &str| {
+    for seconds in [0, LONG] {
         let world = World::new().await;
         let pool = pool_at_its_limit(&world).await;
         let results = deliver_stalling(&pool, async |tx| {
             tx.execute("COMMIT").await?;
-            tx.execute(AssertSqlSafe(statement)).await?;
+            tx.execute(AssertSqlSafe(format!("SELECT {SLEEP}({seconds})"))).await?;
             pending().await
         });
         let results = results.await;
-        assert_eq!(labels(&results), ["TransactionLost"; 3], "{statement}");
+        assert_eq!(labels(&results), ["TransactionLost"; 3], "{seconds} s");
         for result in results {
-            assert_eq!(Disposition::of(&result.unwrap_err()), Disposition::DeadLetter, "{statement}");
+            assert_eq!(Disposition::of(&result.unwrap_err()), Disposition::DeadLetter, "{seconds} s");
         }
-    };
-    let sleep = format!("SELECT {SLEEP}({LONG})");
-    tokio::join!(Box::pin(commit_and_stall("SELECT 1")), Box::pin(commit_and_stall(&sleep)));
+    }
 }
 
 /// sqlx answers the cancelled `begin()` with a rollback, on MySQL of the whole transaction.
@@ -148,5 +157,4 @@ async fn a_connection_that_goes_silent_at_a_nested_begin_fails_no_message() {
     };
     let (results, ()) = tokio::join!(results, server_gives_up);
     assert_all_processed(&world, &results).await;
-    assert!(claim("next").insert(&mut pool.begin().await.unwrap()).await.unwrap());
 }

@@ -234,7 +234,7 @@ impl Error {
         causes(error).find_map(library_error)
     }
 
-    /// Returns whether the message itself cannot be identified or ordered.
+    /// Returns whether the message's own key, number or timestamp is the cause.
     pub(crate) fn is_invalid_message(&self) -> bool {
         matches!(
             self,

@@ -22,7 +22,8 @@ const MIN_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// On a server, a batch has 500 claims, and continues where the last one ended. A dump or a long report keeps deleted
 /// claims in the index, but the purge does not read them again. If many claims share one expiry, as imported ones may,
-/// a batch cannot start in the middle of them. Batches then grow to 4,000 claims, and a dump does slow the purge.
+/// a batch cannot start in the middle of them. Batches then grow to 4,000 claims, and while a dump is running, each one
+/// has to step over the claims with that expiry that are already deleted.
 ///
 /// # Errors
 ///

@@ -1,6 +1,6 @@
 //! Build script: writes the Rust blocks of each guide page to `$OUT_DIR/PAGE.rs`, which the `docs` tests include.
 //!
-//! The two sides of a page's `diff` blocks go to `PAGE.before.rs` and `PAGE.after.rs`.
+//! Each block also goes to `PAGE.INDEX.rs`. The two sides of a page's `diff` blocks go to `PAGE.before.rs` and `PAGE.after.rs`.
 
 use std::path::PathBuf;
 use std::{env, fs, io};
@@ -18,9 +18,12 @@ fn main() -> io::Result<()> {
         let entry = entry?;
         if entry.path().extension().is_some_and(|extension| extension == "md") {
             let page = fs::read_to_string(entry.path())?;
-            let code = markdown::code_blocks(&page, "rust").join("\n");
+            let blocks = markdown::code_blocks(&page, "rust");
             let path = output.join(entry.file_name());
-            fs::write(path.with_extension("rs"), code)?;
+            fs::write(path.with_extension("rs"), blocks.join("\n"))?;
+            for (index, block) in blocks.iter().enumerate() {
+                fs::write(path.with_extension(format!("{index}.rs")), block)?;
+            }
 
             let diff = markdown::code_blocks(&page, "diff").concat();
             fs::write(path.with_extension("before.rs"), one_side(&diff, '-'))?;

@@ -140,6 +140,26 @@ mod services {
         assert_eq!(keys[0], keys[1]);
         assert_eq!(db.count("orders WHERE charge = 'ch_1'").await, 1);
     }
+
+    /// Why the runbook rules such a rerun out: the service cannot tell it from a retry.
+    #[tokio::test]
+    async fn a_rerun_sends_the_key_of_the_first_run() {
+        let db = Fixture::new().await;
+        let api = PaymentApi::default();
+        charge_order(&db.app, "evt_123", &api).await.unwrap_err();
+        charge_order(&db.app, "evt_123", &api).await.unwrap();
+
+        let [_, delete_claim] = crate::runbook::rerun::statements();
+        db.execute(&delete_claim.replace("billing.grant_credit", "tests.charge_order").replace("stripe", "")).await;
+        assert!(charge_order(&db.app, "evt_123", &api).await.unwrap().is_processed());
+        let keys = api.keys.into_inner().unwrap();
+        assert_eq!(keys[1], keys[2]);
+
+        let runbook = crate::fixture::page("operating");
+        let (_, section) = runbook.split_once("## A processed message has to run again").unwrap();
+        let (before_steps, _) = section.split_once("\n1. ").unwrap();
+        assert!(before_steps.contains("[services#pass-a-key-to-the-other-service]"), "{before_steps}");
+    }
 }
 
 /// This page's code blocks are tests themselves.

@@ -1,5 +1,7 @@
 //! The recipes of the HTTP page.
 
+use std::sync::Arc;
+
 use idempotent_runtime::{Claim, Error, deliver};
 use serde_json::Value;
 use servers::eventually;
@@ -16,8 +18,20 @@ struct User {
     account: i64,
 }
 
+/// The page's endpoint, with its task calling `on_request`.
+mod optional_key {
+    use super::{Outcome, PgPool, User, http_status, on_request as create_payment};
+
+    include_page!("http.1");
+
+    pub(super) fn route() -> axum::routing::MethodRouter<PgPool> {
+        axum::routing::post(post_payment)
+    }
+}
+
 fn router(pool: PgPool) -> axum::Router {
     let app = axum::Router::new().route("/payments", axum::routing::post(post_payment));
+    let app = app.route("/optional", optional_key::route());
     app.layer(Extension(User { account: 1 })).with_state(pool)
 }
 
@@ -134,6 +148,56 @@ async fn only_a_request_without_a_key_runs_again() {
     assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
     assert_eq!(db.count("payments").await, 3);
     assert_eq!(db.count("processed_messages").await, 1);
+}
+
+#[tokio::test]
+async fn an_unreadable_key_gets_400_even_if_the_key_is_optional() {
+    let db = Fixture::new().await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(axum::serve(listener, router(db.app.clone())).into_future());
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let post = async |path: &str, key: Option<&[u8]>| {
+        let mut request = client.post(format!("http://{address}/{path}")).body(r#"{"cents": 500}"#);
+        if let Some(key) = key {
+            request = request.header("Idempotency-Key", key);
+        }
+        request.send().await.unwrap().status().as_u16()
+    };
+
+    let unreadable: [&[u8]; 8] =
+        ["clé".as_bytes(), "\"clé\"".as_bytes(), b"cl\xe9", b"\xff", b"", b"\t", b"\"\"", b"\" \""];
+    for path in ["optional", "payments"] {
+        for key in unreadable {
+            assert_eq!(post(path, Some(key)).await, 400, "{path} {}", key.escape_ascii());
+        }
+    }
+    assert_eq!(db.count("payments").await, 0);
+
+    for (key, payments) in [(Some(&b"k"[..]), 1), (Some(b"\"k\""), 1), (None, 2), (None, 3)] {
+        assert_eq!(post("optional", key).await, 201);
+        assert_eq!(db.count("payments").await, payments);
+    }
+}
+
+#[tokio::test]
+async fn the_endpoints_task_logs_in_the_span_of_its_request() {
+    // While only one subscriber exists, a thread that does not use it can disable a call site for all threads.
+    let _second = tracing::Dispatch::new(tracing_subscriber::registry());
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(Arc::new(log.reopen().unwrap()));
+    // This test's runtime has one thread, so the task has this subscriber too.
+    let _default = tracing::subscriber::set_default(subscriber.finish());
+
+    let db = Fixture::new().await;
+    let headers = HeaderMap::from_iter([("idempotency-key".parse().unwrap(), "k".parse().unwrap())]);
+    let request = post_payment(State(db.app.clone()), Extension(User { account: 1 }), headers, "{".into());
+    assert_eq!(request.instrument(tracing::info_span!("request", id = 7)).await.status(), 400);
+
+    let log = std::fs::read_to_string(log.path()).unwrap();
+    for event in ["delivery failed", "the payment failed"] {
+        assert!(log.lines().any(|line| line.contains(event) && line.contains("request{id=7}")), "{event}\n{log}");
+    }
 }
 
 #[tokio::test]

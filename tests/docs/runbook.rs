@@ -1,5 +1,6 @@
 //! Stages each incident of the runbook and resolves it with the page's SQL, under the restricted account.
 
+mod convert;
 pub(crate) mod erase;
 pub(crate) mod rerun;
 
@@ -22,6 +23,7 @@ async fn postgres() {
     resolve_incidents(&db.app).await;
     rerun::check(&db.app).await;
     erase::postgres::check(&db.app).await;
+    convert::check(&db.app).await;
 }
 
 #[tokio::test]
@@ -39,6 +41,7 @@ async fn mariadb() {
     resolve_incidents(&app).await;
     rerun::check(&app).await;
     erase::mysql::check(&app).await;
+    convert::check(&app).await;
 }
 
 #[tokio::test]
@@ -49,6 +52,7 @@ async fn sqlite() {
     resolve_incidents(&pool).await;
     rerun::check(&pool).await;
     erase::sqlite::check(&pool).await;
+    convert::check(&pool).await;
 
     let columns = "SELECT name FROM pragma_table_info('processed_messages')
                    UNION SELECT name FROM pragma_table_info('processed_messages_positions')";

@@ -22,6 +22,8 @@ enum Kind {
     Sequence,
     KeyAndSequence,
     TiedTimestamps,
+    /// Every message has the same number, with `ties = "run"`.
+    OneNumber,
     Consecutive,
     KeyAndConsecutive,
 }
@@ -59,6 +61,7 @@ where
             Kind::Sequence => keyless,
             Kind::KeyAndSequence => keyed.sequence("order-7", number),
             Kind::TiedTimestamps => keyed.sequence("order-7", UnixSeconds(number)).ties(Ties::Run),
+            Kind::OneNumber => keyed.sequence("order-7", 5).ties(Ties::Run),
             Kind::Consecutive => keyless.consecutive_from(1),
             Kind::KeyAndConsecutive => keyed.sequence("order-7", number).consecutive_from(1),
         };
@@ -167,6 +170,28 @@ where
     }
 }
 
+/// Why the page offers no check for `ties = "run"`. A position has the token of the first claim of the delivery that moved
+/// it, so after a delivery of two tied messages, it points at the one that ran first.
+async fn check_tokens_of_tied_messages<DB>(pool: &Pool<DB>)
+where
+    DB: Database,
+    for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
+    for<'r> i64: Decode<'r, DB> + Type<DB>,
+    usize: ColumnIndex<DB::Row>,
+{
+    for (account, call, matching) in
+        [(101, Call::Single, 2), (102, Call::Join, 2), (103, Call::Batch, 1), (104, Call::Each, 1)]
+    {
+        let case = Case { pool, kind: Kind::OneNumber, call, account };
+        assert_eq!(case.send(&[1, 2]).await, [1, 2], "{call:?}");
+        let same_token = format!(
+            "SELECT 1 FROM processed_messages AS c JOIN processed_messages_positions AS p ON p.token = c.token
+             WHERE c.sender = '{account}' AND c.key = 'evt_{matching}'"
+        );
+        assert_eq!(pool.fetch_all(AssertSqlSafe(same_token)).await.unwrap().len(), 1, "{call:?}");
+    }
+}
+
 pub(super) async fn check<DB>(pool: &Pool<DB>)
 where
     DB: Database,
@@ -186,6 +211,8 @@ where
             }
         }
     }
+
+    check_tokens_of_tied_messages(pool).await;
 
     // What the page warns of: a redelivery without step 1, and one of a message that is too old.
     let [move_back, delete_claim] = statements().map(|sql| sql.replace("stripe", "shop"));

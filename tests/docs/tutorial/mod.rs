@@ -143,6 +143,9 @@ async fn the_tutorial_ends_in_a_working_service() {
         let event = format!(r#"{{"id": "evt_0", "type": "{kind}", "account": "ada", "cents": 1}}"#);
         assert_eq!(reader.shell(&format!("EVENT='{event}'; {signed}")).await, response);
     }
+    // A body that does not parse never reaches the library, so the route has to log it.
+    assert_eq!(reader.shell(&format!("(EVENT='{{'; {signed})")).await, "dead letter 200\n");
+    reader.service.as_mut().unwrap().wait_for("dead letter: error occurred while decoding: EOF", 1).await;
     server.stop().await;
     assert_eq!(reader.shell(signed).await, "try again 503\n");
     server.restart().await;

@@ -37,7 +37,7 @@
 //! | [Operating](operating) | Database accounts, PgBouncer, the runbook |
 //! | [Scaling](scale) | Sizing, partitions, replicas and backups |
 //! | [Adopting](moving) | Moving an existing service to this library |
-//! | [Upgrading](upgrading) | Using your own migrations, and upgrading the library |
+//! | [Migrations](upgrading) | Creating the tables, with `migrate` or your own migrations |
 #![allow(clippy::doc_markdown, reason = "product names are not identifiers")]
 
 /// Declares a module for each Markdown page.

@@ -63,6 +63,30 @@ async fn events_with_and_without_an_account_each_have_one_effect() {
     assert_eq!(db.count("payments").await, 3);
 }
 
+#[derive(idempotent_runtime::KeyPart)]
+struct OrderId(u64);
+
+struct Order {
+    id: OrderId,
+    shop: Option<String>,
+}
+
+#[idempotent(key = "{order.id}", sender = "{order.shop.as_deref().unwrap_or_default()}")]
+async fn keyed_by_own_type(_tx: &mut PgTransaction<'_>, order: &Order) -> sqlx::Result<()> {
+    Ok(())
+}
+
+/// The advice on templates in the attribute's reference.
+#[tokio::test]
+async fn a_template_reads_a_derived_id_and_borrows_an_option() {
+    let db = Fixture::new().await;
+    keyed_by_own_type(&db.app, &Order { id: OrderId(7), shop: Some("eu".to_owned()) }).await.unwrap();
+    assert_eq!(db.count("processed_messages WHERE sender = 'eu' AND key = '7'").await, 1);
+
+    let error = keyed_by_own_type(&db.app, &Order { id: OrderId(7), shop: None }).await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+}
+
 #[idempotent(key = "{pair}")]
 async fn keyed_by_pair(_tx: &mut PgTransaction<'_>, pair: (&str, i32)) -> sqlx::Result<()> {
     Ok(())

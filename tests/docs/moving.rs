@@ -34,6 +34,19 @@ mod before {
             assert!(error.contains(symptom), "{error}");
         }
     }
+
+    #[tokio::test]
+    async fn the_check_sees_a_leaked_update_only_if_its_row_exists() {
+        let db = Fixture::new().await;
+        let leaking = async |number: u64| {
+            let update = sqlx::query("UPDATE accounts SET cents = cents + 1 WHERE id = 1");
+            deliver(&db.app, &Claim::new("shop.leaking", number)?, async |_| update.execute(&db.app).await).await
+        };
+        testing::check(&db.app, &leaking).await.unwrap();
+        db.execute("INSERT INTO accounts VALUES (1, 0)").await;
+        let error = testing::check(&db.app, &leaking).await.unwrap_err().to_string();
+        assert!(error.contains("rolled back changed the table"), "{error}");
+    }
 }
 
 mod after {
@@ -44,6 +57,22 @@ mod after {
     struct Orders;
 
     include_page!("moving.after");
+
+    async fn invoice_twice(db: &mut PgConnection, id: &str) -> sqlx::Result<()> {
+        sqlx::query(INSERT_INVOICE).bind(id).execute(&mut *db).await?;
+        sqlx::query(INSERT_INVOICE).bind(id).execute(&mut *db).await?;
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn a_converted_helper_works_outside_a_handler() -> sqlx::Result<()> {
+        let db = Fixture::new().await;
+        let pool = &db.app;
+        invoice(&mut *pool.acquire().await?, "1").await?;
+        invoice_twice(&mut *pool.acquire().await?, "2").await?;
+        assert_eq!(db.count("invoices").await, 3);
+        Ok(())
+    }
 
     #[tokio::test]
     async fn a_failure_leaves_nothing_and_the_check_passes() {

@@ -58,6 +58,7 @@ pub(crate) struct Process {
 impl Process {
     /// Initializes a server with the credentials in `url`. For PgBouncer or a standby, `url` is the upstream server.
     pub(crate) async fn prepare(program: &Program, url: &Url, options: &str) -> Self {
+        assert!(fs::exists("/proc/net/tcp").unwrap_or(false), "the test servers need Linux, for `/proc/net/tcp`");
         // Servers refuse to run as root.
         let root = fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0);
         let account = ["setpriv", "--reuid", program.account, "--regid", program.account, "--clear-groups"];
@@ -95,7 +96,10 @@ impl Process {
             self.directory = directory.trim_end().into();
         } else {
             self.responses.read_to_string(&mut response).await.expect("failed to read from the supervisor");
-            panic!("{0} failed to start. If it is missing, run `apt-get install {0}`.\n{response}", self.package);
+            panic!(
+                "{0} failed to start. If it is missing, run `apt-get install --no-remove {0}`.\n{response}",
+                self.package
+            );
         }
     }
 

@@ -135,6 +135,7 @@ impl<B: Broker> BrokerTest<B> {
             self.start_consumer().await;
         }
         self.wait_until_settled(kills * 15 + 1, INVALID.len()).await;
+        self.consumer.assert_library_warned();
         self.consumer.terminate().await;
     }
 

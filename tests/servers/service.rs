@@ -127,6 +127,13 @@ impl Service {
         self.log().matches(text).count()
     }
 
+    /// Asserts that the log has a warning from the library, and prints the first.
+    pub fn assert_library_warned(&self) {
+        let log = self.log();
+        let warning = log.lines().find(|line| line.contains(" WARN ") && line.contains(" idempotent_runtime"));
+        println!("{}", warning.expect("the log has no warning from the library"));
+    }
+
     /// Returns how many times the program was [killed](Self::kill).
     #[must_use]
     pub fn kills(&self) -> usize {

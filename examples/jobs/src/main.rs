@@ -26,6 +26,7 @@ const DEFAULT_MAX_ATTEMPTS: u32 = 25;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let month = env::args().nth(1).context(USAGE)?;
     if month == "--help" || month == "-h" {
         println!("{USAGE}");

@@ -65,6 +65,7 @@ async fn failing_jobs_back_off_become_dead_letters_and_can_be_redriven() {
     database.wait_for(DEAD_LETTERS, 4).await;
     assert!(started.elapsed() >= Duration::from_secs(6));
     assert_eq!(["retrying", "in 2s", "in 4s"].map(|text| worker.count(text)), [2, 1, 1]);
+    worker.assert_library_warned();
     assert_eq!(counts(&database, &worker).await, "105 messages, 4 failing, 0 kills, 101 effects");
 
     database.execute("INSERT INTO customers VALUES ('unknown')").await;

@@ -25,6 +25,7 @@ const DEFAULT_MAX_ATTEMPTS: u32 = 8;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let brokers = required_setting("KAFKA_BROKERS", "localhost:9092")?;
     let policy = RetryPolicy::from_env(DEFAULT_MAX_ATTEMPTS)?;
     load_timeout()?;

@@ -136,6 +136,7 @@ async fn a_failing_record_backs_off_and_its_successors_keep_their_attempts() {
 
     assert!(started.elapsed() >= Duration::from_millis(600));
     assert_eq!(["retrying", "in 200ms", "in 400ms"].map(|text| consumer.count(text)), [2, 1, 1]);
+    consumer.assert_library_warned();
     assert_eq!(setup.counts(consumer.kills()).await, "41 messages, 1 failing, 0 kills, 40 effects");
 }
 

@@ -93,6 +93,7 @@ async fn process_or_dead_letter(pool: &PgPool, body: &[u8]) -> sqlx::Result<()> 
     };
     match result {
         Err(error) if Disposition::of(&error) == Disposition::DeadLetter => {
+            eprintln!("dead letter: {:?}", error.to_string());
             let insert = "INSERT INTO dead_letters VALUES (sha256($1), $1, $2) ON CONFLICT DO NOTHING";
             sqlx::query(insert).bind(body).bind(error.to_string()).execute(pool).await.map(drop)
         }

@@ -146,6 +146,8 @@ async fn each_committed_payment_gets_one_mail() {
         assert_eq!(post(id, 3).await, 200);
     }
     assert_eq!(count("SELECT count(*) FROM dead_letters").await, 2);
+    assert_eq!(service.count("dead letter: "), 3);
+    service.assert_library_warned();
     assert_eq!(post("fails-at-commit", 2).await, 500);
     pool.execute(
         "CREATE FUNCTION conflict() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE serialization_failure; END';

@@ -24,6 +24,7 @@ const DEFAULT_MAX_ATTEMPTS: u32 = 25;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let url = required_setting("NATS_URL", "nats://localhost:4222")?;
     let policy = RetryPolicy::from_env(DEFAULT_MAX_ATTEMPTS)?;
     load_timeout()?;

@@ -19,7 +19,6 @@ mod payments;
 mod problem;
 mod routes;
 mod stored_response;
-mod tasks;
 
 use std::env;
 use std::time::Duration;
@@ -28,11 +27,11 @@ use anyhow::Context as _;
 use consumer_support::{load_timeout, run_until_shutdown, with_database_timeout};
 use sqlx::postgres::PgPoolOptions;
 use tokio::net::TcpListener;
-
-use crate::tasks::Tasks;
+use tokio_util::task::TaskTracker;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let url = env::var("DATABASE_URL").context("set DATABASE_URL, as in postgres://user:password@localhost/app")?;
     let address = env::var("LISTEN").unwrap_or_else(|_| "127.0.0.1:3000".to_owned());
     load_timeout()?;
@@ -47,10 +46,11 @@ async fn main() -> anyhow::Result<()> {
     let listener = TcpListener::bind(&address).await.with_context(|| format!("cannot listen on {address}"))?;
     run_until_shutdown(async |shutdown| {
         println!("listening on {}", listener.local_addr()?);
-        let tasks = Tasks::default();
+        let tasks = TaskTracker::new();
         let router = routes::router(pool, tasks.clone());
         axum::serve(listener, router).with_graceful_shutdown(shutdown.cancelled_owned()).await?;
         // axum waits only for the requests whose client is still connected.
+        tasks.close();
         tasks.wait().await;
         Ok(())
     })

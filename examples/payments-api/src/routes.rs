@@ -10,15 +10,16 @@ use idempotent_runtime::{Outcome, idempotent};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use sqlx::{PgPool, PgTransaction};
+use tokio_util::task::TaskTracker;
+use tracing::Instrument as _;
 
 use crate::payments::{self, Payment};
 use crate::problem::Problem;
 use crate::stored_response::StoredResponse;
-use crate::tasks::Tasks;
 
 const REPLAYED_HEADER: [(&str, &str); 1] = [("idempotent-replayed", "true")];
 
-pub(crate) fn router(pool: PgPool, tasks: Tasks) -> Router {
+pub(crate) fn router(pool: PgPool, tasks: TaskTracker) -> Router {
     Router::new()
         .route("/accounts/{account}/payments", routing::post(post_payment))
         .route("/accounts/{account}/payments/{id}", routing::get(get_payment))
@@ -46,7 +47,7 @@ struct Request {
 /// back, and a client whose timeout is shorter than the payment would fail on every retry.
 async fn post_payment(
     State(pool): State<PgPool>,
-    Extension(tasks): Extension<Tasks>,
+    Extension(tasks): Extension<TaskTracker>,
     Path(account): Path<String>,
     method: Method,
     uri: Uri,
@@ -59,7 +60,7 @@ async fn post_payment(
     let request = Request { account, key: idempotency_key(&headers)?, method, uri, body };
 
     let delivery = async move { with_database_timeout(respond(&pool, &request, &payment)).await };
-    match tasks.run(delivery).await? {
+    match tasks.spawn(delivery.in_current_span()).await.expect("the handler panicked")? {
         Outcome::Processed(response) => Ok(response.into_response()),
         Outcome::Replayed(response) => Ok((REPLAYED_HEADER, response).into_response()),
         Outcome::Duplicate | Outcome::Stale => Err(unreadable_response()),

@@ -14,6 +14,8 @@ use std::io::{Write as _, stdout};
 use std::path::Path;
 use std::process::ExitCode;
 
+use tracing_subscriber::filter::LevelFilter;
+
 use crate::broker::Broker;
 use crate::consumer::Handler;
 use crate::report::{Report, Totals};
@@ -33,6 +35,7 @@ Options:
 
 #[tokio::main]
 async fn main() -> ExitCode {
+    tracing_subscriber::fmt().with_max_level(LevelFilter::WARN).with_writer(std::io::stderr).init();
     match run_command().await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -174,6 +174,20 @@ fn an_undecodable_file_is_reported() {
 }
 
 #[test]
+fn the_consumer_logs_the_librarys_warnings() {
+    let folder = tempfile::tempdir().unwrap();
+    let input = folder.path().join("input");
+    std::fs::write(&input, r#"{"delivery":" "}"#).unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_quickstart"))
+        .args(["consume", &format!("sqlite:{}?mode=rwc", folder.path().join("db").display())])
+        .stdin(std::fs::File::open(input).unwrap())
+        .output()
+        .unwrap();
+    assert_fails(&output, " WARN ");
+    assert_fails(&output, " idempotent_runtime");
+}
+
+#[test]
 fn help_and_bad_arguments() {
     assert!(success(run(&["--help"])).starts_with("Usage: quickstart [FILE]"));
     assert!(success(run(&["-h"])).starts_with("Usage: quickstart [FILE]"));

@@ -20,6 +20,7 @@ const DEFAULT_MAX_ATTEMPTS: u32 = 100;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let url = required_setting("AMQP_URL", "amqp://guest:guest@localhost/%2f")?;
     let policy = RetryPolicy::from_env(DEFAULT_MAX_ATTEMPTS)?;
     load_timeout()?;

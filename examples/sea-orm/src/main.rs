@@ -18,6 +18,7 @@ use idempotent_runtime::{Disposition, Outcome, dead_letter, idempotent};
 use sea_orm::ActiveValue::{NotSet, Set};
 use sea_orm::{ActiveModelTrait as _, ConnectionTrait as _, Database, DbErr, EntityTrait as _, QuerySelect as _};
 use sqlx::PgTransaction;
+use tracing_subscriber::filter::LevelFilter;
 
 use crate::entities::{product, reservation};
 
@@ -57,6 +58,8 @@ async fn reserve(tx: &mut PgTransaction<'_>, order: &Order) -> Result<i64, adapt
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
+    // SeaORM logs every statement at `INFO`.
+    tracing_subscriber::fmt().with_max_level(LevelFilter::WARN).with_writer(std::io::stderr).init();
     let arguments = env::args().skip(1).collect::<Vec<_>>();
     let Ok([id, sku, quantity]) = <[String; 3]>::try_from(arguments) else {
         anyhow::bail!("usage: sea-orm-example ORDER_ID SKU QUANTITY");

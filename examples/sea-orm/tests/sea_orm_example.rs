@@ -64,6 +64,7 @@ async fn each_order_reserves_stock_once_despite_kills() {
         let mut order = start_order(&database, id, sku, quantity);
         assert!(!order.wait().await.success());
         assert!(order.log().contains(message), "{id}");
+        order.assert_library_warned();
     }
 
     let effects = number(&pool, "SELECT count(*) FROM reservations").await;

@@ -24,6 +24,7 @@ const DEFAULT_MAX_ATTEMPTS: u32 = 25;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let endpoint = required_setting("AWS_ENDPOINT_URL", "http://localhost:5000")?;
     let url = required_setting("QUEUE_URL", "http://localhost:5000/123456789012/credits")?;
     let policy = RetryPolicy::from_env(DEFAULT_MAX_ATTEMPTS)?;

@@ -100,6 +100,7 @@ async fn failures_back_off_become_dead_letters_and_can_be_redriven() {
     client.wait_until_idle(&[&north]).await;
     assert!(start.elapsed() > Duration::from_secs(3), "the retries did not back off");
     assert_eq!(north.service.count("north.pay: "), 3);
+    north.service.assert_library_warned();
     assert_eq!((client.count("dead.>").await, client.count("south.*").await), (3, 0));
 
     north.execute("INSERT INTO balance VALUES (100000)").await;

@@ -86,7 +86,7 @@ async fn the_whole_request_is_compared() {
 
 #[tokio::test]
 async fn an_invalid_request_is_explained_and_leaves_its_key_unused() {
-    let (api, _service) = Api::start(Database::postgres().await).await;
+    let (api, service) = Api::start(Database::postgres().await).await;
     sqlx::raw_sql("ALTER TABLE payments ALTER payee TYPE varchar(4)").execute(&api.pool).await.unwrap();
     for (account, key, body, status, detail) in [
         ("alice", "", PAYMENT, 400, "Idempotency-Key"),
@@ -109,6 +109,7 @@ async fn an_invalid_request_is_explained_and_leaves_its_key_unused() {
     }
     let response = api.pay("1", PAYMENT).await;
     assert_eq!((response.status, response.replayed, api.payments().await), (201, false, 1));
+    service.assert_library_warned();
 }
 
 #[tokio::test]

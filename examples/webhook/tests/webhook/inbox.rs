@@ -63,6 +63,7 @@ async fn failures_back_off_become_dead_letters_and_can_be_redriven() {
     receiver.deliver("2", EVENT).await;
     receiver.wait_until_idle().await;
     assert!(start.elapsed() > Duration::from_secs(2), "the retries did not back off");
+    receiver.service.assert_library_warned();
     let counts: (i64, i64) = sqlx::query_as(
         "SELECT (SELECT last_value FROM activity_attempt_seq), count(*) FROM inbox WHERE last_error LIKE '%foreign key%'",
     )

@@ -32,3 +32,5 @@ jobs:
           # Otherwise cargo would pass over releases that need a newer Rust than the library's minimum.
           CARGO_RESOLVER_INCOMPATIBLE_RUST_VERSIONS: allow
       - run: ./tests/run
+      - run: cargo install --locked cargo-deny
+      - run: cargo deny check

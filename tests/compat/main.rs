@@ -29,6 +29,8 @@ mod frozen3;
 #[rustfmt::skip]
 mod frozen_0_1_1;
 #[rustfmt::skip]
+mod frozen_0_1_2;
+#[rustfmt::skip]
 mod frozen_d256b76;
 mod harness;
 mod interruptions;

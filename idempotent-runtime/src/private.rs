@@ -25,7 +25,7 @@ pub use sqlx::SqlitePool;
 pub use sqlx::{Pool, Result};
 
 pub use self::fields::{fields, nested};
-pub use self::probe::{Fallback, No, Probe, Yes, after, probe};
+pub use self::probe::{AnyField, Fallback, No, Probe, SyncField, Yes, after, probe};
 pub use self::shared_definition::{Types, check_types};
 // Without the feature, `require_replay` fails the build, and this only prevents a second error.
 #[cfg(not(feature = "replay"))]

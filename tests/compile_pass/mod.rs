@@ -21,6 +21,7 @@ mod instrument;
 mod join;
 mod lower_case_items;
 mod macro_rules;
+mod moved_fields;
 mod near_misses;
 mod nesting;
 mod no_implicit_prelude;

@@ -212,6 +212,7 @@ async fn only_what_the_body_moves_is_dropped_before_the_commit() -> sqlx::Result
     changed(&pool, guard()).await?;
     formatted(&pool, 1, guard()).await?;
     guard().owned_receiver(&pool).await?;
+    other_field_is_moved(&pool, job()).await?;
     template_moves_a_field(&pool, Order { id: 1, shop: Some("a".into()), memo: String::new(), guard: guard() }).await?;
     beside_a_borrowing_result(&pool, guard(), Buffer(&mut String::new())).await?;
     beside_an_output(&pool, "a", (guard(), Buffer(&mut String::new())), &mut Vec::new()).await?;
@@ -219,10 +220,9 @@ async fn only_what_the_body_moves_is_dropped_before_the_commit() -> sqlx::Result
     in_a_pattern(&pool, job()).await?;
     owned_items(&pool, vec![guard()]).await?;
     result_borrows_elsewhere(&pool, guard(), "a", &mut String::new()).await?;
-    assert_eq!(take_events(), ["commit", "drop"].repeat(12));
+    assert_eq!(take_events(), ["commit", "drop"].repeat(13));
 
     moved(&pool, guard()).await?;
-    other_field_is_moved(&pool, job()).await?;
-    assert_eq!(take_events(), ["drop", "commit"].repeat(2));
+    assert_eq!(take_events(), ["drop", "commit"]);
     Ok(())
 }

@@ -14,6 +14,7 @@ macro_rules! sends {
 mod captures;
 mod closures;
 mod control_flow;
+mod fields;
 mod generics;
 mod inference;
 mod macros;

@@ -6,6 +6,7 @@ async fn ship(
     order: Order,
 ) -> Result<::idempotent_runtime::Outcome<()>, ShippingError> {
     let __pool = pool;
+    let mut order = { order };
     let __claim = &::idempotent_runtime::__private::check_types(
         ::idempotent_runtime::__private::Types {
             implementor: ::core::option::Option::Some(
@@ -60,6 +61,7 @@ async fn ship(
     __pool: &::idempotent_runtime::__private::MySqlPool,
     order: Order,
 ) -> Result<::idempotent_runtime::Outcome<()>, ShippingError> {
+    let mut order = { order };
     let __claim = &::idempotent_runtime::__private::check_types(
         ::idempotent_runtime::__private::Types {
             implementor: ::core::option::Option::Some(

@@ -2,7 +2,7 @@
 #[cfg_attr(doc, doc = " # Idempotency …")]
 async fn grant_credit(
     pool: &::idempotent_runtime::__private::PgPool,
-    mut state: State,
+    state: State,
     id: &str,
     account: i64,
 ) -> sqlx::Result<::idempotent_runtime::Outcome<()>> {
@@ -22,6 +22,10 @@ async fn grant_credit(
         __Warning(::idempotent_runtime::__private::probe(&account).is_key_part())
             .parameter_without_braces();
     };
+    let mut state = {
+        use ::idempotent_runtime::__private::Fallback as _;
+        ::idempotent_runtime::__private::probe(state).borrowable()
+    };
     let __claim = &::idempotent_runtime::__private::register!(
         ::idempotent_runtime::__private::Handler { consumer : "shop.grant_credit", key :
         "{id}", sender : "account", retention : 604800, entity : "", fingerprint : "",
@@ -40,7 +44,14 @@ async fn grant_credit(
                         return __result;
                     }
                     let db: &mut PgTransaction<'_> = { __transaction };
-                    let _ = &mut state;
+                    #[allow(deprecated, unreachable_code)]
+                    if false {
+                        use ::idempotent_runtime::__private::{
+                            AnyField as _, SyncField as _,
+                        };
+                        ::core::unreachable!();
+                        let _ = &raw mut state.pool;
+                    }
                     {
                         use ::idempotent_runtime::__private::{
                             Fallback as _, Yes as __Yes, after as __after,
@@ -73,7 +84,7 @@ async fn grant_credit(
 #[cfg_attr(doc, doc = " # Idempotency …")]
 async fn grant_credit(
     __pool: &::idempotent_runtime::__private::PgPool,
-    mut state: State,
+    state: State,
     id: &str,
     account: i64,
 ) -> sqlx::Result<::idempotent_runtime::Outcome<()>> {
@@ -91,6 +102,10 @@ async fn grant_credit(
         }
         __Warning(::idempotent_runtime::__private::probe(&account).is_key_part())
             .parameter_without_braces();
+    };
+    let mut state = {
+        use ::idempotent_runtime::__private::Fallback as _;
+        ::idempotent_runtime::__private::probe(state).borrowable()
     };
     let __claim = &::idempotent_runtime::__private::register!(
         ::idempotent_runtime::__private::Handler { consumer : "shop.grant_credit", key :
@@ -110,7 +125,14 @@ async fn grant_credit(
                         return __result;
                     }
                     let db: &mut PgTransaction<'_> = { __transaction };
-                    let _ = &mut state;
+                    #[allow(deprecated, unreachable_code)]
+                    if false {
+                        use ::idempotent_runtime::__private::{
+                            AnyField as _, SyncField as _,
+                        };
+                        ::core::unreachable!();
+                        let _ = &raw mut state.pool;
+                    }
                     {
                         use ::idempotent_runtime::__private::{
                             Fallback as _, Yes as __Yes, after as __after,

@@ -3,12 +3,16 @@
 //! A `move` closure would drop them when the body ends, and so release a lock guard before `COMMIT`. Without `move`, the
 //! closure takes only what the body moves, and borrows the rest. A shared borrow would need `Sync` for the future to be
 //! `Send`, so the closure first borrows each argument mutably, which needs only `Send`.
+//!
+//! A closure that borrows all of an argument and moves one field takes all of it. So if the body only names fields, the
+//! closure borrows just those, and the others stay outside.
 
-use proc_macro2::{Group, Ident, Span, TokenStream};
+use proc_macro2::{Group, Span, TokenStream};
 use quote::{ToTokens as _, quote_spanned};
-use syn::{FnArg, Pat, Signature, Token, Type};
+use syn::{FnArg, Signature, Token, Type};
 
 use super::closure;
+use super::named_fields::{self, Path};
 use super::signature::count_lifetime;
 use crate::parse::Step;
 use crate::syntax::{
@@ -19,12 +23,13 @@ use crate::validate::{Each, Handler, Options, Variable};
 /// The statements that a closure without `move` needs.
 #[derive(Default)]
 pub(super) struct Captures {
+    pub(super) before_claim: TokenStream,
     pub(super) before_closure: TokenStream,
     /// These replace `closure::bindings`.
     pub(super) in_closure: TokenStream,
 }
 
-/// Makes the owned parameters of `signature` mutable. Returns `None` if the closure should be `move`.
+/// Makes an owned receiver in `signature` mutable. Returns `None` if the closure should be `move`.
 pub(super) fn borrow_arguments(
     signature: &mut Signature,
     body: &Group,
@@ -45,13 +50,17 @@ pub(super) fn borrow_arguments(
         } else if variable.declared_mut.is_some() && (!is_owned(variable) || holds_references(variable)) {
             captures.in_closure.extend(closure::rebind(variable));
         } else if is_owned(variable) {
-            captures.before_closure.extend(closure::rebind(variable));
             // What a template has moved a part of cannot be borrowed as a whole.
-            if is_used && !is_moved_by_template(variable, options) {
-                captures.borrow_mutably(variable, signature);
-                if may_lend(variable, handler) {
-                    captures.take(variable);
-                }
+            let can_borrow_whole = is_used && !is_moved_by_template(variable, options);
+            let must_take = can_borrow_whole && may_lend(variable, handler);
+            match named_fields::find(body, &variable.name) {
+                Some(paths) if is_used && !must_take => captures.borrow_fields(variable, &paths, signature, options),
+                _ if can_borrow_whole => captures.borrow_whole(variable, signature, options),
+                _ => {}
+            }
+            captures.before_closure.extend(closure::rebind(variable));
+            if must_take {
+                captures.take(variable);
             }
         } else if is_used && is_mutable_reference(&variable.ty) {
             captures.take(variable);
@@ -61,18 +70,54 @@ pub(super) fn borrow_arguments(
 }
 
 impl Captures {
-    fn borrow_mutably(&mut self, variable: &Variable, signature: &mut Signature) {
-        let span = Span::mixed_site();
-        let (name, conditions) = (variable.name_in_body(), &variable.conditions);
-        if variable.declared_mut.is_none() {
-            if variable.is_whole_parameter {
-                make_mutable(signature, name);
-            } else {
-                // `mut` is not allowed everywhere in a pattern.
-                self.before_closure.extend(quote_spanned!(span=> #(#conditions)* let mut #name = { #name };));
+    /// Binds the variable again, as `mut` and with `value`.
+    fn make_mutable(&mut self, variable: &Variable, value: &TokenStream, signature: &mut Signature, options: &Options) {
+        let (span, Variable { name, conditions, .. }) = (Span::mixed_site(), variable);
+        // A template may move a field, after which the variable cannot be moved. One that reads the whole variable moves
+        // nothing, and needs its original type.
+        let is_read_whole = options.fields_of(name).any(|field| field.steps.is_empty());
+        let statements = if is_read_whole { &mut self.before_closure } else { &mut self.before_claim };
+        match signature.inputs.first_mut() {
+            Some(FnArg::Receiver(receiver)) if name == "self" => {
+                // `#[instrument]` refers to `self` with the hygiene of the receiver's first token. So the `mut` has the
+                // user's span, and would get a warning if nothing used it.
+                receiver.mutability = Some(Token![mut](name.span()));
+                statements.extend(quote_spanned!(span=> #(#conditions)* let _ = &mut #name;));
             }
+            _ => statements.extend(quote_spanned!(span=> #(#conditions)* let mut #name = { #value };)),
         }
-        self.in_closure.extend(quote_spanned!(span=> #(#conditions)* let _ = &mut #name;));
+    }
+
+    fn borrow_whole(&mut self, variable: &Variable, signature: &mut Signature, options: &Options) {
+        self.make_mutable(variable, &variable.name.to_token_stream(), signature, options);
+        let (name, conditions) = (variable.name_in_body(), &variable.conditions);
+        self.in_closure.extend(quote_spanned!(Span::mixed_site()=> #(#conditions)* let _ = &mut #name;));
+    }
+
+    /// Borrows fields in code that is never reached. That decides what the closure captures, but the borrow checker skips
+    /// it, and so accepts a field behind an `Arc`. It does check the capture, which cannot be mutable through a shared
+    /// reference, so the runtime's probes find the references that the macro cannot see.
+    fn borrow_fields(&mut self, variable: &Variable, paths: &[Path], signature: &mut Signature, options: &Options) {
+        let (span, runtime, Variable { name, conditions, .. }) = (Span::mixed_site(), &options.runtime, variable);
+        let value = quote_spanned! {span=>
+            use #runtime::__private::Fallback as _;
+            #runtime::__private::probe(#name).borrowable()
+        };
+        self.make_mutable(variable, &value, signature, options);
+
+        let name = variable.name_in_body();
+        let borrows = paths.iter().map(|path| match path.as_slice() {
+            // A raw borrow is also allowed in a packed struct. In `pair.0.1`, two fields are one token.
+            [field] if !field.to_string().contains('.') => quote_spanned!(span=> &raw mut #name.#field),
+            _ => quote_spanned!(span=> #name #(.#path)*.__borrow_field()),
+        });
+        self.in_closure.extend(quote_spanned! {span=>
+            #(#conditions)* #[allow(deprecated, unreachable_code)] if false {
+                use #runtime::__private::{AnyField as _, SyncField as _};
+                ::core::unreachable!();
+                #(let _ = #borrows;)*
+            };
+        });
     }
 
     /// Makes the closure own the variable, with a move that never runs, so that a result can borrow through it.
@@ -142,22 +187,4 @@ fn may_lend(variable: &Variable, handler: &Handler) -> bool {
 /// Returns a type without its spaces and its `'static` borrows.
 fn text(ty: &Type) -> String {
     ty.to_token_stream().to_string().replace(' ', "").replace("&'static", "").replace("'static", "")
-}
-
-fn make_mutable(signature: &mut Signature, name: &Ident) {
-    for input in &mut signature.inputs {
-        match input {
-            // `#[instrument]` refers to `self` with the hygiene of the receiver's first token.
-            FnArg::Receiver(receiver) if name == "self" => receiver.mutability = Some(Token![mut](name.span())),
-            FnArg::Receiver(_) => {}
-            FnArg::Typed(parameter) => {
-                if let Pat::Ident(pattern) = &mut *parameter.pat
-                    && pattern.ident == *name
-                {
-                    // `#[cfg]` may select a parameter of this name that needs no `mut`. With this span, it gets no warning.
-                    pattern.mutability = Some(Token![mut](Span::call_site().located_at(name.span())));
-                }
-            }
-        }
-    }
 }

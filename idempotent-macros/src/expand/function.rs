@@ -4,8 +4,9 @@ use proc_macro2::{Group, Ident, Span, TokenStream};
 use quote::quote_spanned;
 use syn::Token;
 
+use super::captures::{self, Captures};
 use super::claim::{self, Registration};
-use super::{attributes, captures, closure, docs, signature};
+use super::{attributes, closure, docs, signature};
 use crate::parse::Function;
 use crate::syntax::block;
 use crate::validate::{Each, Handler, Options};
@@ -32,7 +33,7 @@ pub(super) fn expand(mut function: Function, handler: &Handler, options: &Option
         Some(captures) => async_closure(None, &closure::wrap_body(handler, &captures.in_closure, &body)),
         None => move_closure(options, &closure::wrap_body(handler, &closure::bindings(handler, options), &body)),
     };
-    let before_closure = captures.map(|captures| captures.before_closure);
+    let Captures { before_claim, before_closure, .. } = captures.unwrap_or_default();
     let call = call_runtime(handler, options, &closure);
     let require_replay = require_replay(options);
     let warnings = warnings::check_options(handler, options);
@@ -40,6 +41,7 @@ pub(super) fn expand(mut function: Function, handler: &Handler, options: &Option
         #(#inner_attributes)*
         #require_replay
         #warnings
+        #before_claim
         let __claim = &#claim;
         #bind_claim
         #before_closure

@@ -12,6 +12,7 @@ mod docs;
 mod fallback;
 mod field;
 mod function;
+mod named_fields;
 mod parameter_names;
 mod shared_body;
 mod signature;

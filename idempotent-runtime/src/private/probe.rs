@@ -1,4 +1,4 @@
-//! Lets generated code ask what type a value has, so that it can warn about some types and not about others.
+//! Lets generated code ask what type a value has, so that it can warn about some types, or borrow them differently.
 //!
 //! A macro sees no types, and its only way to warn is to use something `#[deprecated]`. So each question is two methods
 //! with one name: an inherent method of [`Probe`] that exists only for the types in question, and a method of
@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 use std::marker::PhantomData;
+use std::mem::ManuallyDrop;
 use std::ops::Deref;
 
 use sqlx::{Connection, Database, Pool};
@@ -82,6 +83,15 @@ impl<T: LeadsTo<AnyBytes, Route>, Route> Probe<T, Route> {
     }
 }
 
+impl<'a, T: ?Sized> Probe<&'a T, Direct> {
+    /// Wraps the reference in a type with `DerefMut`. A closure that borrows a field mutably then captures the wrapper,
+    /// instead of failing to borrow through the reference.
+    #[must_use]
+    pub fn borrowable(self) -> ManuallyDrop<&'a T> {
+        ManuallyDrop::new(self.0)
+    }
+}
+
 /// The methods of [`Probe`] for all the types that its inherent methods do not cover.
 #[expect(clippy::wrong_self_convention, reason = "the receivers must match those of the inherent methods")]
 pub trait Fallback<T>: Sized {
@@ -95,6 +105,11 @@ pub trait Fallback<T>: Sized {
 
     /// Returns the value.
     fn missing_commit(self) -> T {
+        self.query_on_pool()
+    }
+
+    /// Returns the value.
+    fn borrowable(self) -> T {
         self.query_on_pool()
     }
 
@@ -119,6 +134,22 @@ impl<T> Fallback<T> for Probe<T, Direct> {
         self.0
     }
 }
+
+/// Borrows a field that may lie behind a shared reference. If the argument that holds it is `Send`, such a field is `Sync`.
+pub trait SyncField {
+    /// Does nothing. The compiler prefers it to the method of [`AnyField`].
+    fn __borrow_field(&self) {}
+}
+
+impl<T: ?Sized + Sync> SyncField for T {}
+
+/// Borrows a field that is not `Sync` mutably, which needs only `Send`.
+pub trait AnyField {
+    /// Does nothing.
+    fn __borrow_field(&mut self) {}
+}
+
+impl<T: ?Sized> AnyField for T {}
 
 /// An answer that generated code can select a method by.
 pub struct Yes;

@@ -35,8 +35,8 @@ impl<DB: Store> Claimed<'_, DB> {
         }
     }
 
-    /// Leaves the rollback to the closing of the connection. Before that, it briefly tries to find out whether the
-    /// transaction had ended early.
+    /// Leaves the rollback to the closing of the connection. Before that, it tries to find out whether the transaction
+    /// had ended early, and fails if its claims were committed.
     async fn abandon(&mut self, delivery: &mut Delivery<'_>) -> sqlx::Result<()> {
         self.cleanup.condition = Condition::Unusable;
         let check = async {
@@ -46,7 +46,7 @@ impl<DB: Store> Claimed<'_, DB> {
         if let Ok(Err(error)) = timeout(DB::CANCELLED_STATEMENT_TIMEOUT, check).await
             && DB::is_sentinel_missing(&error)
         {
-            delivery.loss = Some(Loss::Ended);
+            return self.inspect_lost(delivery, &error, Verdict::RollBack).await;
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use super::errors::ErrorCodes;
 use super::purge::PurgeCursor;
 use super::request::RawValue;
 use super::rows::{NewClaim, NewPosition, NewValue, PrimaryKey, StoredClaim, StoredPosition, Table};
-use super::timeout::CLEANUP_TIMEOUT;
+use super::timeout::REPLY_TIMEOUT;
 use super::upsert::OnConflict;
 use crate::options::Isolation;
 
@@ -111,7 +111,7 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
     const SHORT_LOCK_WAIT: Duration = Duration::from_millis(50);
     /// How long to wait for the statement of a handler that the library has cancelled, before closing its connection.
     /// Only that connection can show that the transaction had ended early, and that later statements have autocommitted.
-    const CANCELLED_STATEMENT_TIMEOUT: Duration = CLEANUP_TIMEOUT;
+    const CANCELLED_STATEMENT_TIMEOUT: Duration = REPLY_TIMEOUT;
     /// Whether the loser of a deadlock finds its transaction gone. If so, [`begin`](Self::begin) turns autocommit off.
     const DEADLOCK_ENDS_TRANSACTION: bool = false;
     /// Fails if the sentinel is missing, and leaves it in place otherwise.

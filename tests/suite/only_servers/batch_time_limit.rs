@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::future::pending;
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, Disposition, Outcome, deliver_batch};
+use idempotent_runtime::{Claim, Disposition, Error, Outcome, deliver_batch};
 use servers::{Cut, Proxy, eventually};
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Pool};
@@ -19,11 +19,20 @@ use crate::suite::harness::{Tx, World, record};
 const IS_POSTGRES: bool = matches!(<Db as sqlx::Database>::NAME.as_bytes(), b"PostgreSQL");
 const SLEEP: &str = if IS_POSTGRES { "pg_sleep" } else { "sleep" };
 
-/// The seconds of a statement that is still running when the library closes its connection.
+/// The seconds of a statement that outlasts an ordinary cleanup. On MySQL, the library closes its connection meanwhile.
 const LONG: u8 = if IS_POSTGRES { 9 } else { 4 };
 
 /// Delivers three messages that do not wait for other deliveries. The first run of the last one also does `stall`.
 async fn deliver_stalling(
+    pool: &Pool<Db>,
+    stall: impl AsyncFn(&mut Tx<'_>) -> sqlx::Result<()>,
+) -> Vec<sqlx::Result<Outcome<()>>> {
+    // Less than the minute for which the library waits for a reply.
+    deliver_stalling_within(Duration::from_secs(40), pool, stall).await
+}
+
+async fn deliver_stalling_within(
+    limit: Duration,
     pool: &Pool<Db>,
     stall: impl AsyncFn(&mut Tx<'_>) -> sqlx::Result<()>,
 ) -> Vec<sqlx::Result<Outcome<()>>> {
@@ -38,8 +47,7 @@ async fn deliver_stalling(
         }
         Ok(())
     });
-    // Less than the minute for which the library waits for a reply.
-    timeout(Duration::from_secs(40), Box::pin(batch)).await.expect("the batch stalled").unwrap()
+    timeout(limit, Box::pin(batch)).await.expect("the batch stalled").unwrap()
 }
 
 async fn assert_all_processed(world: &World, results: &[sqlx::Result<Outcome<()>>]) {
@@ -109,16 +117,17 @@ async fn messages_wait_while_a_closed_session_still_counts_as_a_connection() {
 /// On PostgreSQL, the write after the `ROLLBACK` has committed by itself.
 #[tokio::test]
 async fn a_cancelled_body_that_had_rolled_back_is_run_again_only_if_it_left_nothing() {
-    let world = World::new().await;
-    let sleep = format!("SELECT {SLEEP}(4)");
-    let results = deliver_stalling(&world.pool, async |tx| {
-        tx.execute("ROLLBACK").await?;
-        record(tx, "after").await?;
-        tx.execute(AssertSqlSafe(&*sleep)).await.map(drop)
-    });
-    let results = results.await;
-    let has_autocommitted = world.number("SELECT count(*) FROM effects WHERE id = 'after'").await == 1;
-    assert_eq!((has_autocommitted, results[2].is_err()), (IS_POSTGRES, IS_POSTGRES), "{results:?}");
+    for seconds in [4, LONG] {
+        let world = World::new().await;
+        let results = deliver_stalling(&world.pool, async |tx| {
+            tx.execute("ROLLBACK").await?;
+            record(tx, "after").await?;
+            tx.execute(AssertSqlSafe(format!("SELECT {SLEEP}({seconds})"))).await.map(drop)
+        });
+        let results = results.await;
+        let has_autocommitted = world.number("SELECT count(*) FROM effects WHERE id = 'after'").await == 1;
+        assert_eq!((has_autocommitted, results[2].is_err()), (IS_POSTGRES, IS_POSTGRES), "{seconds} s: {results:?}");
+    }
 }
 
 #[tokio::test]
@@ -139,6 +148,27 @@ async fn claims_that_a_cancelled_body_committed_do_not_pass_for_duplicates() {
     }
 }
 
+/// Otherwise the call would fail with `PoolClosed`, and the redelivery would be a duplicate.
+#[tokio::test]
+async fn claims_that_a_cancelled_body_committed_are_reported_while_the_pool_closes() {
+    let ddl = (!IS_POSTGRES).then_some(("TRUNCATE effects", 0));
+    for (statement, seconds) in [("COMMIT", 0), ("COMMIT", LONG)].into_iter().chain(ddl) {
+        let world = World::new().await;
+        let results = deliver_stalling(&world.pool, async |tx| {
+            tx.execute(statement).await?;
+            // The pool is closed at once. The future only waits for its connections.
+            drop(world.pool.close());
+            tx.execute(AssertSqlSafe(format!("SELECT {SLEEP}({seconds})"))).await?;
+            pending().await
+        });
+        for result in results.await {
+            let error = result.unwrap_err();
+            let is_kept = matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: true, .. }));
+            assert!(is_kept, "{statement}, {seconds} s: {error}");
+        }
+    }
+}
+
 /// sqlx answers the cancelled `begin()` with a rollback, on MySQL of the whole transaction.
 #[tokio::test]
 async fn a_connection_that_goes_silent_at_a_nested_begin_fails_no_message() {
@@ -146,7 +176,9 @@ async fn a_connection_that_goes_silent_at_a_nested_begin_fails_no_message() {
     let proxy = Proxy::start(world.database.direct_url()).await;
     let pool = Pool::<Db>::connect(proxy.url()).await.unwrap();
     let session = Cell::new(None);
-    let results = deliver_stalling(&pool, async |tx| {
+    // On PostgreSQL, the library waits its full minute for the reply.
+    let limit = Duration::from_secs(if IS_POSTGRES { 100 } else { 40 });
+    let results = deliver_stalling_within(limit, &pool, async |tx| {
         session.set(Some(sqlx::query_scalar(crate::SESSION).fetch_one(&mut **tx).await?));
         proxy.cut(Cut::Silent("SAVEPOINT _sqlx"));
         tx.begin().await?.commit().await

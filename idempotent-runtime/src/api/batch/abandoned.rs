@@ -19,8 +19,14 @@ use crate::transient::is_transient;
 /// An error that outlasts the wait is left for the rerun to find.
 pub(super) async fn confirm_rollback<DB: Database>(pool: &Pool<DB>, abandoned: &Delivery<'_>) -> sqlx::Result<()> {
     let in_flight = InFlight::new(&abandoned.span, abandoned.claims);
+    let mut spare_pool = None;
     let was_committed = loop {
-        match try_read_back(pool, abandoned).await {
+        match try_read_back(spare_pool.as_ref().unwrap_or(pool), abandoned).await {
+            // No rerun follows a shutdown, and a later redelivery could not tell that its message never ran.
+            Err(sqlx::Error::PoolClosed) if spare_pool.is_none() => {
+                let options = pool.options().clone().min_connections(0);
+                spare_pool = Some(options.connect_lazy_with((*pool.connect_options()).clone()));
+            }
             Err(error) if is_transient(&error) && in_flight.start.elapsed() < REPLY_TIMEOUT => {
                 back_off(in_flight.start.elapsed()).await;
             }

@@ -1,5 +1,6 @@
 //! The tests that run on every database, with one module for each guarantee or option.
 
+pub(crate) mod altered_tables;
 mod atomicity;
 pub(crate) mod batch;
 mod batch_equivalence;

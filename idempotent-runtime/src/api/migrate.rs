@@ -29,6 +29,12 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// It does not touch `_sqlx_migrations`. To manage the tables with your own migrations, copy the SQL files from the
 /// crate's `migrations` folder, as the [guide](crate::guide)'s page on upgrading describes.
 ///
+/// # Altered tables
+///
+/// `migrate` logs an error, with the repair, if a table is not transactional and durable, as a `MyISAM` or `UNLOGGED` table
+/// is not, or if its key does not compare bytes, as with a case-insensitive collation. It still succeeds, but messages can
+/// be lost or run twice until the table is repaired.
+///
 /// # Handlers with the same name
 ///
 /// If two handlers in the program have one consumer name, as `Orders::create` and `Refunds::create` do by default, their
@@ -131,6 +137,9 @@ async fn try_migrate<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) -> sql
              share these tables, one tenant's key makes another's message a duplicate: give each tenant its own tables \
              with `migrate_in`, or make the tenant the `sender`"
         );
+    }
+    for defect in tables.claims.defects.iter().chain(&tables.positions.defects) {
+        tracing::error!("{defect}");
     }
     if tables.are_current() && tables.claims.has_expiry_index {
         return Ok(());

@@ -1,6 +1,8 @@
 //! Encodes a template and its parts as text.
 //!
-//! A stored key is visible ASCII of bounded length, so no collation, padding or truncation can make two keys equal.
+//! A stored key is visible ASCII of bounded length, so no conversion, padding or truncation can make two keys equal.
+//! A collation that ignores case can, so the tables compare bytes.
+//!
 //! Literal text is copied. Inside a part, these bytes are written as `%XX`:
 //!
 //! - `%` and everything that is not visible ASCII;

@@ -1,5 +1,6 @@
 //! Behaviour specific to MariaDB and MySQL.
 
+mod altered_tables;
 mod batch_turns;
 mod batches;
 mod commit;

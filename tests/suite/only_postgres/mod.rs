@@ -1,5 +1,6 @@
 //! Behaviour specific to PostgreSQL.
 
+mod altered_tables;
 mod cancelled_joins;
 mod citus;
 mod commit;

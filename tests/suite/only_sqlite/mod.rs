@@ -1,5 +1,6 @@
 //! Behaviour specific to SQLite.
 
+mod altered_tables;
 mod batch_time_limit;
 mod commit;
 mod connections;

@@ -28,7 +28,18 @@ impl Schema for MySql {
         GROUP BY table_name, index_name;
 
         SELECT table_name, 'expiry_index', index_name FROM information_schema.statistics
-        WHERE table_schema = database() AND table_name = 'processed_messages' AND index_name = 'expires_at'";
+        WHERE table_schema = database() AND table_name = 'processed_messages' AND index_name = 'expires_at';
+
+        SELECT table_name, 'not_durable', concat('ALTER TABLE ', table_name, ' ENGINE = InnoDB')
+        FROM information_schema.tables
+        WHERE table_schema = database() AND table_name IN ('processed_messages', 'processed_messages_positions')
+            AND engine IN (SELECT engine FROM information_schema.engines WHERE transactions = 'NO');
+
+        SELECT table_name, 'not_bytewise', concat('ALTER TABLE ', table_name, ' MODIFY `', column_name, '` varchar(',
+            if(column_name IN ('key', 'entity'), 255, 128), ') CHARACTER SET ascii COLLATE ascii_bin NOT NULL')
+        FROM information_schema.columns
+        WHERE table_schema = database() AND table_name IN ('processed_messages', 'processed_messages_positions')
+            AND column_name IN ('consumer', 'sender', 'key', 'entity') AND collation_name NOT LIKE '%bin'";
 
     const CREATE_TABLES: &str = include_str!("../../../migrations/mysql/0001_create_tables.sql");
 

@@ -25,6 +25,8 @@ const BEGIN_MIGRATION: &str = "
     SELECT pg_backend_pid() FROM pg_advisory_xact_lock(hashtext('processed_messages'))";
 
 impl Schema for Postgres {
+    // The rows may be stored in partitions, or in the tables behind a view. Every deterministic collation tells different
+    // bytes apart.
     const DESCRIBE_TABLES: &str = "
         SELECT relname, property, value
         FROM pg_class AS class
@@ -41,6 +43,16 @@ impl Schema for Postgres {
             SELECT 'expiry_index', indexrelid::regclass::text
             FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = indkey[0]
             WHERE indrelid = class.oid AND attname = 'expires_at' AND indisvalid AND indpred IS NULL
+            UNION ALL
+            SELECT 'not_durable', format('ALTER TABLE %s SET LOGGED', part.oid::regclass) FROM pg_class AS part
+            WHERE relkind = 'r' AND relpersistence <> 'p' AND coalesce(pg_partition_root(part.oid), part.oid) IN (
+                SELECT class.oid UNION SELECT refobjid FROM pg_depend JOIN pg_rewrite ON pg_rewrite.oid = objid
+                WHERE classid = 'pg_rewrite'::regclass AND ev_class = class.oid AND rulename = '_RETURN')
+            UNION ALL
+            SELECT 'not_bytewise', format('ALTER TABLE %s ALTER %I TYPE text COLLATE \"C\"', attrelid::regclass, attname)
+            FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid JOIN pg_collation ON pg_collation.oid = attcollation
+            WHERE attrelid = class.oid AND attname IN ('consumer', 'sender', 'key', 'entity')
+                AND (typname = 'citext' OR NOT collisdeterministic)
             UNION ALL
             SELECT 'view', '' WHERE relkind = 'v'
             UNION ALL

@@ -16,6 +16,8 @@ pub(crate) trait Schema: Store {
     /// | `unique_key` | the columns of a unique key, separated by commas |
     /// | `expiry_index` | the name of an index that `purge` can use |
     /// | `view` | present if the table is a view, whose keys and indexes are unknown |
+    /// | `not_durable` | the repair, if a rollback keeps the table's rows or a crash loses them |
+    /// | `not_bytewise` | the repair, for each column of the key that does not compare bytes |
     /// | `other_schema`, `current_schema` | present if the table was found outside the current schema |
     const DESCRIBE_TABLES: &'static str;
 

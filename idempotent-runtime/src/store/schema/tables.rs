@@ -33,6 +33,12 @@ const POSITIONS: Layout = Layout {
     added_in_format_2: &["token"],
 };
 
+/// The properties of [`Schema::DESCRIBE_TABLES`] that break a guarantee, and their consequences.
+const DEFECTS: [(&str, &str); 2] = [
+    ("not_durable", "is not transactional and durable, so a failed message can be lost, or a processed one run again"),
+    ("not_bytewise", "does not compare its key byte for byte, so a new message can be skipped as a duplicate or stale"),
+];
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum TableState {
     Missing,
@@ -55,12 +61,14 @@ pub(crate) struct TableReport {
     pub(crate) state: TableState,
     pub(crate) has_expiry_index: bool,
     schema_mismatch: Option<SchemaMismatch>,
+    /// A message for each way in which the table was altered that breaks a guarantee.
+    pub(crate) defects: Vec<String>,
 }
 
 /// The tables that a connection's deliveries would use.
 pub(crate) struct Tables {
     pub(crate) claims: TableReport,
-    positions: TableReport,
+    pub(crate) positions: TableReport,
 }
 
 impl Tables {
@@ -122,7 +130,11 @@ impl TableReport {
             _ => None,
         };
         let has_expiry_index = is_view || !values("expiry_index").is_empty();
-        Self { name: layout.name, state, has_expiry_index, schema_mismatch }
+        let defects = DEFECTS.iter().filter_map(|(property, consequence)| {
+            let repair = values(property).join("; ");
+            (!repair.is_empty()).then(|| format!("the table `{}` {consequence}. Repair: {repair}", layout.name))
+        });
+        Self { name: layout.name, state, has_expiry_index, schema_mismatch, defects: defects.collect() }
     }
 
     /// Fails with an error that says what to do, unless the table is ready for use.

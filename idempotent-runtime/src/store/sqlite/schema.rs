@@ -17,6 +17,7 @@ const INDEXES_AND_TRIGGERS: &str = "
         AND type IN ('index', 'trigger') AND sql IS NOT NULL";
 
 impl Schema for Sqlite {
+    // A column with any other type name stores `007` and `7` as the same number.
     const DESCRIBE_TABLES: &str = "
         WITH
             tables (table_name) AS (
@@ -24,15 +25,20 @@ impl Schema for Sqlite {
                 WHERE lower(name) IN ('processed_messages', 'processed_messages_positions')
             ),
             indexed_columns AS (
-                SELECT table_name, list.name AS index_name, list.\"unique\" AS is_unique, info.seqno, info.name
-                FROM tables, pragma_index_list(table_name) AS list, pragma_index_info(list.name) AS info
-                WHERE NOT list.partial AND info.name IS NOT NULL
+                SELECT table_name, list.name AS index_name, list.\"unique\" AS is_unique, info.*
+                FROM tables, pragma_index_list(table_name) AS list, pragma_index_xinfo(list.name) AS info
+                WHERE NOT list.partial AND info.key AND info.name IS NOT NULL
             )
         SELECT table_name, 'column', name FROM tables, pragma_table_xinfo(table_name)
         UNION ALL
         SELECT table_name, 'unique_key', group_concat(name) FROM indexed_columns WHERE is_unique GROUP BY index_name
         UNION ALL
-        SELECT table_name, 'expiry_index', index_name FROM indexed_columns WHERE seqno = 0 AND name = 'expires_at'";
+        SELECT table_name, 'expiry_index', index_name FROM indexed_columns WHERE seqno = 0 AND name = 'expires_at'
+        UNION ALL
+        SELECT DISTINCT table_name, 'not_bytewise', printf('recreate it with `%s text COLLATE BINARY`', name)
+        FROM indexed_columns JOIN pragma_table_xinfo(table_name) USING (name)
+        WHERE is_unique AND name IN ('consumer', 'sender', 'key', 'entity')
+            AND (upper(coll) <> 'BINARY' OR NOT (type = '' OR type LIKE '%text%' OR type LIKE '%char%' OR type LIKE '%lob%'))";
 
     const CREATE_TABLES: &str = include_str!("../../../migrations/sqlite/0001_create_tables.sql");
 

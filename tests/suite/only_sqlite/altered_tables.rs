@@ -1,0 +1,35 @@
+//! What `migrate` says about a table that was recreated with other columns.
+
+use crate::suite::altered_tables::{CLAIMS, NOT_BYTEWISE, POSITIONS, assert_no_defect, only_defect};
+use crate::suite::harness::World;
+
+const CREATE_TABLES: &str = include_str!("../../../idempotent-runtime/migrations/sqlite/0001_create_tables.sql");
+
+async fn world_with(original: &str, replacement: &str) -> World {
+    assert!(CREATE_TABLES.contains(original));
+    let world = World::new().await;
+    world.run("DROP TABLE processed_messages; DROP TABLE processed_messages_positions").await;
+    world.run(&CREATE_TABLES.replace(original, replacement)).await;
+    world
+}
+
+#[tokio::test]
+async fn a_key_that_ignores_case_or_leading_zeros_is_reported() {
+    for (original, replacement, table, column) in [
+        ("key          text", "key text COLLATE NOCASE", CLAIMS, "key"),
+        ("key          text", "key string", CLAIMS, "key"),
+        ("KEY (key, consumer, sender)", "KEY (key, consumer, sender COLLATE nocase)", CLAIMS, "sender"),
+        ("entity     text", "entity text COLLATE NOCASE", POSITIONS, "entity"),
+    ] {
+        let repair = only_defect(&world_with(original, replacement).await, table, NOT_BYTEWISE).await;
+        assert_eq!(repair, format!("recreate it with `{column} text COLLATE BINARY`"));
+    }
+}
+
+#[tokio::test]
+async fn harmless_changes_are_not_reported() {
+    for key in ["key VARCHAR(255) COLLATE binary", "key"] {
+        let world = world_with("key          text", key).await;
+        assert_no_defect(&world, "CREATE INDEX search ON processed_messages (key COLLATE NOCASE)").await;
+    }
+}

@@ -1,6 +1,7 @@
 //! `testing::check` accepts idempotent handlers and reports faulty ones.
 
 use std::cell::{Cell, OnceCell};
+use std::env;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use futures_util::future::join_all;
 use idempotent_runtime::{Outcome, deliver, join, testing};
 use sqlx::Executor as _;
 use sqlx::pool::PoolOptions;
+use tokio::process::Command;
 use tokio::time::{advance, pause, resume, sleep};
 
 use crate::IDENTIFIER_QUOTE;
@@ -75,6 +77,41 @@ async fn a_joined_handler_with_consecutive_numbers_passes_and_costs_no_connectio
         testing::check(&world.pool, deliver).await.unwrap();
         assert_eq!(OPENED.load(Ordering::Relaxed), 0, "with {connections} connections");
     }
+}
+
+/// On MySQL, the check closes the connection of a cancelled delivery early, but not before its statement has ended.
+#[tokio::test]
+async fn a_handler_with_a_slow_statement_passes_although_it_does_not_wait() {
+    let sleep = match <crate::Db as sqlx::Database>::NAME {
+        "MySQL" => "SELECT sleep(0.4)",
+        "PostgreSQL" => "SELECT pg_sleep(0.4)",
+        _ => "SELECT 1",
+    };
+    let world = World::new().await;
+    let deliver = async |n: u64| {
+        let claim = claim(&n.to_string()).wait(Duration::ZERO);
+        deliver(&world.pool, &claim, async |tx| tx.execute(sleep).await.map(drop)).await
+    };
+    testing::check(&world.pool, deliver).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_spawned_handler_gets_one_warning_that_a_passing_test_shows() {
+    if env::var_os("IS_CHILD").is_some() {
+        let world = World::new().await;
+        let deliver = async |n: u64| {
+            let (pool, key) = (world.pool.clone(), n.to_string());
+            tokio::spawn(async move { deliver_to(&pool, &key, async |tx| record(tx, "m").await).await }).await.unwrap()
+        };
+        return testing::check(&world.pool, deliver).await.unwrap();
+    }
+    let test = "suite::testing_check::a_spawned_handler_gets_one_warning_that_a_passing_test_shows";
+    let mut child = Command::new(env::current_exe().unwrap());
+    let output =
+        child.args(["--exact", test]).env("IS_CHILD", "").env_remove("RUST_TEST_NOCAPTURE").output().await.unwrap();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(stderr.matches("cannot roll back a handler that runs in another task").count(), 1, "{stderr}");
 }
 
 #[tokio::test]

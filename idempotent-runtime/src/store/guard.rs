@@ -1,5 +1,7 @@
 //! Keeps connections in an unknown state out of the pool.
 
+use std::time::Duration;
+
 use sqlx::pool::PoolConnection;
 use sqlx::{Connection as _, Pool};
 use tokio::task::JoinHandle;
@@ -8,7 +10,7 @@ use tokio::time::{Instant, timeout};
 use super::errors::ErrorClass;
 use super::interface::{Condition, Store};
 use super::request::execute;
-use super::timeout::{CLEANUP_TIMEOUT, RETRY_TIMEOUT, with_timeout};
+use super::timeout::{CHECK_CLEANUP_TIMEOUT, CLEANUP_TIMEOUT, RETRY_TIMEOUT, with_timeout};
 
 /// A pooled connection that is recovered or closed on drop, unless it was marked clean.
 ///
@@ -83,7 +85,8 @@ impl<DB: Store> ConnectionGuard<DB> {
         if self.cleanup.condition == Condition::Clean && self.cleanup.unlock.is_none() {
             return None;
         }
-        Some(tokio::spawn(recover_or_close(self.connection.take()?, std::mem::take(&mut self.cleanup))))
+        let limit = CHECK_CLEANUP_TIMEOUT.try_with(|limit| *limit).unwrap_or(CLEANUP_TIMEOUT);
+        Some(tokio::spawn(recover_or_close(self.connection.take()?, std::mem::take(&mut self.cleanup), limit)))
     }
 }
 
@@ -93,7 +96,7 @@ impl<DB: Store> Drop for ConnectionGuard<DB> {
     }
 }
 
-async fn recover_or_close<DB: Store>(mut connection: PoolConnection<DB>, cleanup: Cleanup) {
+async fn recover_or_close<DB: Store>(mut connection: PoolConnection<DB>, cleanup: Cleanup, limit: Duration) {
     let is_reusable = async {
         if cleanup.condition == Condition::Unusable {
             return false;
@@ -108,7 +111,7 @@ async fn recover_or_close<DB: Store>(mut connection: PoolConnection<DB>, cleanup
         }
         true
     };
-    if timeout(CLEANUP_TIMEOUT, is_reusable).await != Ok(true) {
+    if timeout(limit, is_reusable).await != Ok(true) {
         let _ = timeout(CLEANUP_TIMEOUT, connection.close()).await;
     }
 }

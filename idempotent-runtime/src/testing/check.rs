@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::io::{self, Write as _};
+use std::sync::Once;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -12,6 +14,7 @@ use crate::database::Database;
 use crate::outcome::Outcome;
 use crate::pipeline::nesting::{Stage, cancel_at};
 use crate::store::request::{RawValue, fetch_text};
+use crate::store::timeout::{CHECK_CLEANUP_TIMEOUT, CLEANUP_TIMEOUT};
 use crate::store::token::random_token;
 
 const CONCURRENT_DELIVERIES: usize = 8;
@@ -25,17 +28,23 @@ const CANCELLED_MESSAGES: u64 = 4;
 /// Longer than the library and sqlx together take to give up on a connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The time for a cancelled commit, and for a statement that is slower than it was before.
+const CLEANUP_MARGIN: Duration = Duration::from_millis(200);
+
 /// How often the check asks whether an unfinished delivery is blocked or only slow.
 const BLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(20);
 
 const HELPER_USES_POOL: &str = "a helper uses a pool instead of the handler's transaction, and so waits for a lock or \
                                 a connection that the handler itself holds; pass the helper `tx`";
 
+const HANDLER_IS_SPAWNED: &str = "`testing::check` cannot roll back a handler that runs in another task, so it may \
+                                  miss a write outside the transaction; await the handler itself in `deliver`";
+
 /// Checks a handler against rollback, redelivery, concurrent delivery and cancellation.
 ///
 /// `deliver` builds a message from a number and delivers it. The same number must give the same message. The check uses
 /// about a dozen consecutive numbers, which differ on every run. `deliver` must await the handler itself, because a spawned
-/// task cannot be rolled back or cancelled.
+/// task cannot be rolled back or cancelled. If it does not, the check prints a warning to stderr, and can miss a write.
 ///
 /// 1. The handler's very first run is rolled back after it has returned. That must not change any table.
 /// 2. That message is delivered twice. The second delivery must not change any table. Both steps are repeated with
@@ -93,7 +102,7 @@ where
 {
     // At most 53 bits, so that it survives being stored as a JSON number.
     let mut message = random_token().unsigned_abs() >> 10;
-    let check = Check { pool, deliver };
+    let check = Check { pool, deliver, spawn_warning: Once::new() };
 
     for _ in 0..ROLLED_BACK_MESSAGES {
         check.rollback_and_redelivery(message).await?;
@@ -109,6 +118,7 @@ where
 struct Check<'p, DB: Database, F> {
     pool: &'p Pool<DB>,
     deliver: F,
+    spawn_warning: Once,
 }
 
 impl<DB: Database, T, E: Debug, F: AsyncFn(u64) -> Result<Outcome<T>, E>> Check<'_, DB, F> {
@@ -136,9 +146,12 @@ impl<DB: Database, T, E: Debug, F: AsyncFn(u64) -> Result<Outcome<T>, E>> Check<
     async fn deliver_after_rollback(&self, message: u64) -> sqlx::Result<Result<Outcome<T>, E>> {
         // This lets `deliver` create its fixtures, which are not the handler's writes.
         if let Some(result) = self.watch(cancel_at(Stage::BeforeHandler, 0, (self.deliver)(message))).await? {
-            return Ok(result.inspect(|_| {
-                tracing::warn!("`testing::check` cannot roll back a handler that runs in another task");
-            }));
+            if result.as_ref().is_ok_and(Outcome::is_processed) {
+                tracing::warn!("{HANDLER_IS_SPAWNED}");
+                // A passing test would hide the output of `eprintln!`.
+                self.spawn_warning.call_once(|| drop(writeln!(io::stderr(), "warning: {HANDLER_IS_SPAWNED}")));
+            }
+            return Ok(result);
         }
         let before = Snapshot::read(self.pool).await?;
         if let Some(result) = self.watch(cancel_at(Stage::BeforeCommit, 0, (self.deliver)(message))).await? {
@@ -157,14 +170,19 @@ impl<DB: Database, T, E: Debug, F: AsyncFn(u64) -> Result<Outcome<T>, E>> Check<
         let mut before = Snapshot::read(self.pool).await?;
         // On MySQL, a connection that the caller of a `join` owns can hang for good if it is cancelled while preparing
         // a statement. So every connection prepares them now, and no `acquire` is cancelled, which would close one.
+        let start = Instant::now();
         for _ in 0..self.pool.size() {
             self.watch(cancel_at(Stage::BeforeCommit, 0, (self.deliver)(message))).await?;
             wait_until_idle(self.pool).await?;
         }
+        // The library's own connections hang in the same way, until their cleanup times out. It only has to outlast the
+        // cancelled statement, which holds the claim, and which took no longer than these deliveries.
+        let needed = if DB::NAME == "MySQL" { start.elapsed() + CLEANUP_MARGIN } else { CLEANUP_TIMEOUT };
 
         let mut changes = Vec::new();
         for awaits in 0.. {
-            let result = self.watch(cancel_at(Stage::BeforeHandler, awaits, (self.deliver)(message))).await?;
+            let delivery = cancel_at(Stage::BeforeHandler, awaits, (self.deliver)(message));
+            let result = self.watch(CHECK_CLEANUP_TIMEOUT.scope(needed.min(CLEANUP_TIMEOUT), delivery)).await?;
             let after = Snapshot::read(self.pool).await?;
             if let Some(table) = before.first_difference(&after) {
                 changes.push(format!("{table} (cancelled at await {awaits})"));

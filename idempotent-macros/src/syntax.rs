@@ -137,16 +137,9 @@ pub(crate) fn contains_ident(tokens: TokenStream, name: &str) -> bool {
 /// Returns whether `tokens` may use the variable `name`, also in a macro's input or a format string.
 pub(crate) fn mentions_variable(tokens: TokenStream, name: &Ident) -> bool {
     let tokens = tokens.into_iter().collect::<Vec<_>>();
-    tokens.iter().enumerate().any(|(index, token)| match token {
-        TokenTree::Group(group) => mentions_variable(group.stream(), name),
-        _ => is_mention(&tokens[..index], token, name),
-    })
-}
-
-/// Returns whether one token, which follows the tokens `before`, may use the variable `name`.
-pub(crate) fn is_mention(before: &[TokenTree], token: &TokenTree, name: &Ident) -> bool {
     let name = name.unraw();
-    match (before, token) {
+    tokens.iter().enumerate().any(|(index, token)| match (&tokens[..index], token) {
+        (_, TokenTree::Group(group)) => mentions_variable(group.stream(), &name),
         (_, TokenTree::Literal(literal)) => {
             let text = literal.to_string();
             let ends_name = |char: char| !char.is_alphanumeric() && char != '_';
@@ -156,7 +149,7 @@ pub(crate) fn is_mention(before: &[TokenTree], token: &TokenTree, name: &Ident) 
         // A field with the same name.
         ([.., other, dot], _) if is_punct(dot, '.') && !is_punct(other, '.') => false,
         (_, token) => matches!(token, TokenTree::Ident(ident) if ident.unraw() == name),
-    }
+    })
 }
 
 pub(crate) fn is_punct(token: &TokenTree, char: char) -> bool {

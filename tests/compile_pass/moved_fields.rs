@@ -5,7 +5,7 @@ use std::ops::Deref;
 use std::sync::{Arc, mpsc};
 
 use idempotent_runtime::idempotent;
-use sqlx::{SqliteTransaction, query};
+use sqlx::{SqlitePool, SqliteTransaction, query};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::migrated_pool;
@@ -34,12 +34,13 @@ struct Deposit {
     lock: OwnedMutexGuard<u8>,
 }
 
-/// A broker's message, with fields of its own and others behind `Deref`.
 struct Envelope {
     deposit: Deposit,
+    shard: Option<String>,
     shared: Arc<Settings>,
 }
 
+/// A broker's message, with fields of its own and others behind `Deref`.
 struct Delivery {
     payload: String,
     shared: Arc<Settings>,
@@ -124,6 +125,12 @@ async fn moved_from_nested(tx: &mut SqliteTransaction<'_>, envelope: Envelope) -
     Ok(envelope.shared.fee + envelope.deposit.settings.fee)
 }
 
+#[idempotent(key = "{envelope.deposit.id}", sender = "{envelope.shard.unwrap_or_default()}")]
+async fn moved_by_template_and_pattern(tx: &mut SqliteTransaction<'_>, envelope: Envelope) -> sqlx::Result<()> {
+    let Deposit { memo, .. } = envelope.deposit;
+    store(tx, memo).await
+}
+
 #[idempotent(key = "{delivery.payload}")]
 async fn moved_beside_deref(tx: &mut SqliteTransaction<'_>, delivery: Delivery) -> sqlx::Result<()> {
     store(tx, delivery.payload).await
@@ -133,6 +140,22 @@ async fn moved_beside_deref(tx: &mut SqliteTransaction<'_>, delivery: Delivery) 
 async fn lock_is_moved(_tx: &mut SqliteTransaction<'_>, deposit: Deposit) -> sqlx::Result<()> {
     drop(deposit.lock);
     Ok(())
+}
+
+struct Job<T> {
+    id: u64,
+    shard: Option<String>,
+    payload: T,
+}
+
+#[idempotent(key = "{job.id}", sender = "{job.shard.unwrap_or_default()}")]
+async fn generic<T: ToString>(tx: &mut SqliteTransaction<'_>, job: Job<T>) -> sqlx::Result<()> {
+    let text = job.payload.to_string();
+    store(tx, text).await
+}
+
+fn spawn_generic<T: ToString + Send + 'static>(pool: SqlitePool, job: Job<T>) {
+    tokio::spawn(async move { generic(&pool, job).await });
 }
 
 #[tokio::test]
@@ -165,11 +188,13 @@ async fn a_lock_in_another_field_is_held_until_the_commit() -> sqlx::Result<()> 
         moved_from_unkeyed(&pool, 1, deposit()).await?;
         moved_from_pattern(&pool, Json(deposit())).await?;
         moved_from_tuple(&pool, (1, (String::new(), deposit()))).await?;
-        moved_from_nested(&pool, Envelope { deposit: deposit(), shared: shared() }).await?;
+        let envelope = || Envelope { deposit: deposit(), shard: Some("a".to_owned()), shared: shared() };
+        moved_from_nested(&pool, envelope()).await?;
+        moved_by_template_and_pattern(&pool, envelope()).await?;
         moved_beside_deref(&pool, Delivery { payload: "a".to_owned(), shared: shared(), lock: lock() }).await?;
         lock_is_moved(&pool, deposit()).await
     });
     deliveries.await.unwrap()?;
-    assert_eq!(locked_at_commit.try_iter().collect::<Vec<_>>(), [[true; 11].as_slice(), &[false]].concat());
+    assert_eq!(locked_at_commit.try_iter().collect::<Vec<_>>(), [[true; 12].as_slice(), &[false]].concat());
     Ok(())
 }

@@ -72,6 +72,16 @@ async fn not_fields<T: Send>(tx: &mut SqliteTransaction<'_>, job: Job<T>) -> sql
     Ok(job.payload)
 }
 
+#[idempotent(key = "{id}")]
+#[forbid(deprecated)]
+async fn generic_behind_a_reference<T: ToString>(
+    tx: &mut SqliteTransaction<'_>,
+    id: u64,
+    jobs: (&Job<T>, String),
+) -> sqlx::Result<()> {
+    note(tx, jobs.0.payload.to_string()).await
+}
+
 #[idempotent(key = "{job.id}")]
 async fn shadowed(tx: &mut SqliteTransaction<'_>, job: Job<u8>, event: Event) -> sqlx::Result<()> {
     let cents = tokio::select! { job = async { (1, 2) } => job.0 };

@@ -44,7 +44,7 @@ async fn grant_credit(
                         return __result;
                     }
                     let db: &mut PgTransaction<'_> = { __transaction };
-                    #[allow(deprecated, unreachable_code)]
+                    #[allow(unreachable_code)]
                     if false {
                         use ::idempotent_runtime::__private::{
                             AnyField as _, SyncField as _,
@@ -125,7 +125,7 @@ async fn grant_credit(
                         return __result;
                     }
                     let db: &mut PgTransaction<'_> = { __transaction };
-                    #[allow(deprecated, unreachable_code)]
+                    #[allow(unreachable_code)]
                     if false {
                         use ::idempotent_runtime::__private::{
                             AnyField as _, SyncField as _,

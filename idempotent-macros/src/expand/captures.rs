@@ -12,7 +12,7 @@ use quote::{ToTokens as _, quote_spanned};
 use syn::{FnArg, Signature, Token, Type};
 
 use super::closure;
-use super::named_fields::{self, Path};
+use super::named_fields::{self, Mention};
 use super::signature::count_lifetime;
 use crate::parse::Step;
 use crate::syntax::{
@@ -54,7 +54,7 @@ pub(super) fn borrow_arguments(
             let can_borrow_whole = is_used && !is_moved_by_template(variable, options);
             let must_take = can_borrow_whole && may_lend(variable, handler);
             match named_fields::find(body, &variable.name) {
-                Some(paths) if is_used && !must_take => captures.borrow_fields(variable, &paths, signature, options),
+                Some(fields) if is_used && !must_take => captures.borrow_fields(variable, &fields, signature, options),
                 _ if can_borrow_whole => captures.borrow_whole(variable, signature, options),
                 _ => {}
             }
@@ -97,7 +97,7 @@ impl Captures {
     /// Borrows fields in code that is never reached. That decides what the closure captures, but the borrow checker skips
     /// it, and so accepts a field behind an `Arc`. It does check the capture, which cannot be mutable through a shared
     /// reference, so the runtime's probes find the references that the macro cannot see.
-    fn borrow_fields(&mut self, variable: &Variable, paths: &[Path], signature: &mut Signature, options: &Options) {
+    fn borrow_fields(&mut self, variable: &Variable, fields: &[Mention], signature: &mut Signature, options: &Options) {
         let (span, runtime, Variable { name, conditions, .. }) = (Span::mixed_site(), &options.runtime, variable);
         let value = quote_spanned! {span=>
             use #runtime::__private::Fallback as _;
@@ -106,13 +106,18 @@ impl Captures {
         self.make_mutable(variable, &value, signature, options);
 
         let name = variable.name_in_body();
-        let borrows = paths.iter().map(|path| match path.as_slice() {
+        let borrows = fields.iter().map(|field| match field.path.as_slice() {
+            // If a pattern takes a borrowed field apart, the closure takes all of it. Programs whose template moves a part
+            // rely on the rest of such a field staying outside.
+            _ if !field.is_used_whole && is_moved_by_template(variable, options) => quote_spanned!(span=> ()),
             // A raw borrow is also allowed in a packed struct. In `pair.0.1`, two fields are one token.
             [field] if !field.to_string().contains('.') => quote_spanned!(span=> &raw mut #name.#field),
-            _ => quote_spanned!(span=> #name #(.#path)*.__borrow_field()),
+            // Behind a reference, a generic field would get the mutable borrow, because it is not known to be `Sync`.
+            _ if name == "self" || text(&variable.ty).contains(['&', '\'']) => quote_spanned!(span=> ()),
+            path => quote_spanned!(span=> #name #(.#path)*.__borrow_field()),
         });
         self.in_closure.extend(quote_spanned! {span=>
-            #(#conditions)* #[allow(deprecated, unreachable_code)] if false {
+            #(#conditions)* #[allow(unreachable_code)] if false {
                 use #runtime::__private::{AnyField as _, SyncField as _};
                 ::core::unreachable!();
                 #(let _ = #borrows;)*

@@ -2,40 +2,46 @@
 
 use proc_macro2::{Delimiter, Group, Ident, TokenTree};
 
-use crate::syntax::{contains_ident, is_mention, is_punct};
+use crate::syntax::{is_punct, mentions_variable};
 
-/// The names that follow a variable, without their dots.
-pub(super) type Path = Vec<TokenTree>;
+/// One mention of a field.
+pub(super) struct Mention {
+    /// The names that follow the variable, without their dots.
+    pub(super) path: Vec<TokenTree>,
+    /// Whether it has a `&` or a method call. If not, a pattern may take it apart.
+    pub(super) is_used_whole: bool,
+}
 
 /// Returns the fields that `group` reads from the variable `name`. Returns `None` if it also uses the variable as a whole,
 /// or declares another of that name.
-pub(super) fn find(group: &Group, name: &Ident) -> Option<Vec<Path>> {
+pub(super) fn find(group: &Group, name: &Ident) -> Option<Vec<Mention>> {
     let tokens = group.stream().into_iter().collect::<Vec<_>>();
-    let mut paths = Vec::new();
-    // A field that is named under `#[cfg]` may not exist.
-    let mut is_conditional = false;
+    let mut fields = Vec::new();
+    // A field that is named under an attribute may be deprecated, or not exist.
+    let mut has_attribute = false;
     for (index, token) in tokens.iter().enumerate() {
-        is_conditional = is_cfg(token) || (is_conditional && !is_punct(token, ';'));
-        let found = match token {
-            TokenTree::Group(inner) => find(inner, name)?,
-            _ if is_mention(&tokens[..index], token, name) => match split_path(&tokens[index + 1..]) {
+        has_attribute = is_punct(token, '#') || (has_attribute && !is_punct(token, ';'));
+        let before = &tokens[..index];
+        let found = match (before, token) {
+            (_, TokenTree::Group(inner)) => find(inner, name)?,
+            // A field with the same name.
+            ([.., other, dot], _) if is_punct(dot, '.') && !is_punct(other, '.') => continue,
+            _ if mentions_variable(token.clone().into(), name) => match split_path(&tokens[index + 1..]) {
                 // In braces, `name = …` may declare a variable, as in `select!`.
                 (path, _) if path.is_empty() && group.delimiter() == Delimiter::Brace => return None,
-                (_, after) if is_label(&tokens[..index], after) => continue,
+                (_, after) if is_label(before, after) => continue,
                 (path, _) if path.is_empty() => return None,
-                (path, _) => vec![path],
+                (path, after) => vec![Mention { path, is_used_whole: is_used_whole(before, after) }],
             },
             _ => continue,
         };
-        if !is_conditional {
-            paths.extend(found);
-        }
+        fields.extend(found.into_iter().filter(|_| !has_attribute));
     }
-    Some(paths)
+    Some(fields)
 }
 
 /// Splits off the leading `.field` steps.
-fn split_path(mut tokens: &[TokenTree]) -> (Path, &[TokenTree]) {
+fn split_path(mut tokens: &[TokenTree]) -> (Vec<TokenTree>, &[TokenTree]) {
     let mut path = Vec::new();
     while let [dot, member, rest @ ..] = tokens
         && is_punct(dot, '.')
@@ -60,7 +66,6 @@ fn is_label(before: &[TokenTree], after: &[TokenTree]) -> bool {
         && matches!(after, [first, next, ..] if is_punct(first, '=') && !is_punct(next, '=') && !is_punct(next, '>'))
 }
 
-fn is_cfg(token: &TokenTree) -> bool {
-    let TokenTree::Group(group) = token else { return false };
-    group.delimiter() == Delimiter::Bracket && contains_ident(group.stream(), "cfg")
+fn is_used_whole(before: &[TokenTree], after: &[TokenTree]) -> bool {
+    matches!(before, [.., last] if is_punct(last, '&')) || matches!(after, [next, ..] if is_punct(next, '.'))
 }

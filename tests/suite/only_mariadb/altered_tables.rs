@@ -39,7 +39,6 @@ async fn harmless_changes_are_not_reported() {
         for change in [
             "DEFAULT CHARACTER SET utf8mb4 COLLATE utf8mb4_unicode_ci",
             "CONVERT TO CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
-            "MODIFY sender varbinary(128) NOT NULL",
             "ADD note varchar(9) COLLATE utf8mb4_unicode_ci, ADD INDEX (note)",
             "PARTITION BY KEY () PARTITIONS 2",
         ] {

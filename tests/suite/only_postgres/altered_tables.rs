@@ -42,16 +42,22 @@ async fn an_unlogged_table_behind_a_view_is_reported() {
 }
 
 #[tokio::test]
-async fn a_key_that_ignores_case_is_reported() {
+async fn a_collation_that_ignores_case_is_reported() {
+    let world = world_with_claims("").await;
+    world.run("CREATE COLLATION caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false)").await;
+    let change = "ALTER TABLE processed_messages ALTER key TYPE text COLLATE caseless";
+    assert_reported_and_repaired(&world, change, CLAIMS, NOT_BYTEWISE).await;
+}
+
+#[tokio::test]
+async fn a_type_that_ignores_case_is_reported() {
     let world = world_with_claims("").await;
     world.run("CREATE EXTENSION citext").await;
-    world.run("CREATE COLLATION caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false)").await;
-    for (table, change) in [
-        (CLAIMS, "ALTER TABLE processed_messages ALTER key TYPE text COLLATE caseless"),
-        (CLAIMS, "ALTER TABLE processed_messages ALTER sender TYPE citext"),
-        (POSITIONS, "ALTER TABLE processed_messages_positions ALTER entity TYPE citext"),
-    ] {
-        assert_reported_and_repaired(&world, change, table, NOT_BYTEWISE).await;
+    world.run("CREATE DOMAIN id AS citext").await;
+    for (table, column) in [(CLAIMS, "sender TYPE citext"), (CLAIMS, "key TYPE id"), (POSITIONS, "entity TYPE citext")]
+    {
+        let change = format!("ALTER TABLE {} ALTER {column}", table.trim_matches('`'));
+        assert_reported_and_repaired(&world, &change, table, NOT_BYTEWISE).await;
     }
     assert_no_defect(&world, "ALTER TABLE processed_messages ALTER value TYPE citext").await;
 }

@@ -22,7 +22,7 @@ async fn a_key_that_ignores_case_or_leading_zeros_is_reported() {
         ("entity     text", "entity text COLLATE NOCASE", POSITIONS, "entity"),
     ] {
         let repair = only_defect(&world_with(original, replacement).await, table, NOT_BYTEWISE).await;
-        assert_eq!(repair, format!("recreate it with `{column} text COLLATE BINARY`"));
+        assert!(repair.contains(&format!("`{column}` is `text`")) && repair.contains("BINARY"), "{repair}");
     }
 }
 

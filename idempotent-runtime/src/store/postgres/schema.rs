@@ -52,7 +52,7 @@ impl Schema for Postgres {
             SELECT 'not_bytewise', format('ALTER TABLE %s ALTER %I TYPE text COLLATE \"C\"', attrelid::regclass, attname)
             FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid JOIN pg_collation ON pg_collation.oid = attcollation
             WHERE attrelid = class.oid AND attname IN ('consumer', 'sender', 'key', 'entity')
-                AND (typname = 'citext' OR NOT collisdeterministic)
+                AND (typname = 'citext' OR typbasetype::regtype::text LIKE '%citext' OR NOT collisdeterministic)
             UNION ALL
             SELECT 'view', '' WHERE relkind = 'v'
             UNION ALL

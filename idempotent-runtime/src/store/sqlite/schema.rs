@@ -35,7 +35,8 @@ impl Schema for Sqlite {
         UNION ALL
         SELECT table_name, 'expiry_index', index_name FROM indexed_columns WHERE seqno = 0 AND name = 'expires_at'
         UNION ALL
-        SELECT DISTINCT table_name, 'not_bytewise', printf('recreate it with `%s text COLLATE BINARY`', name)
+        SELECT DISTINCT table_name, 'not_bytewise',
+            printf('copy its rows to a new table in which `%s` is `text`, and its column and keys use BINARY', name)
         FROM indexed_columns JOIN pragma_table_xinfo(table_name) USING (name)
         WHERE is_unique AND name IN ('consumer', 'sender', 'key', 'entity')
             AND (upper(coll) <> 'BINARY' OR NOT (type = '' OR type LIKE '%text%' OR type LIKE '%char%' OR type LIKE '%lob%'))";

@@ -44,7 +44,7 @@ const HANDLER_IS_SPAWNED: &str = "`testing::check` cannot roll back a handler th
 ///
 /// `deliver` builds a message from a number and delivers it. The same number must give the same message. The check uses
 /// about a dozen consecutive numbers, which differ on every run. `deliver` must await the handler itself, because a spawned
-/// task cannot be rolled back or cancelled. If it does not, the check prints a warning to stderr, and can miss a write.
+/// task cannot be rolled back or cancelled. If it spawns one, the check can miss a write, and warns on stderr.
 ///
 /// 1. The handler's very first run is rolled back after it has returned. That must not change any table.
 /// 2. That message is delivered twice. The second delivery must not change any table. Both steps are repeated with

@@ -17,7 +17,7 @@ const INDEXES_AND_TRIGGERS: &str = "
         AND type IN ('index', 'trigger') AND sql IS NOT NULL";
 
 impl Schema for Sqlite {
-    // A column with any other type name stores `007` and `7` as the same number.
+    // A column whose type names neither text nor a blob stores the keys `007` and `7` as the same number.
     const DESCRIBE_TABLES: &str = "
         WITH
             tables (table_name) AS (

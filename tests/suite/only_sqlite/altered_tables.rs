@@ -1,7 +1,7 @@
 //! What `migrate` says about a table that was recreated with other columns.
 
 use crate::suite::altered_tables::{CLAIMS, NOT_BYTEWISE, POSITIONS, assert_no_defect, only_defect};
-use crate::suite::harness::World;
+use crate::suite::harness::{World, beginning_with};
 
 const CREATE_TABLES: &str = include_str!("../../../idempotent-runtime/migrations/sqlite/0001_create_tables.sql");
 
@@ -31,5 +31,21 @@ async fn harmless_changes_are_not_reported() {
     for key in ["key VARCHAR(255) COLLATE binary", "key"] {
         let world = world_with("key          text", key).await;
         assert_no_defect(&world, "CREATE INDEX search ON processed_messages (key COLLATE NOCASE)").await;
+    }
+}
+
+/// SQLite reports the standard types in capitals, and others as they were written.
+#[tokio::test]
+async fn a_case_sensitive_like_changes_no_verdict() {
+    for (key, is_healthy) in
+        [("key text", true), ("key VARCHAR(255)", true), ("key Clob", true), ("key BLOB", true), ("key STRING", false)]
+    {
+        let mut world = world_with("key          text", key).await;
+        world.pool = beginning_with("PRAGMA case_sensitive_like = ON").connect(world.database.url()).await.unwrap();
+        if is_healthy {
+            assert_no_defect(&world, "").await;
+        } else {
+            only_defect(&world, CLAIMS, NOT_BYTEWISE).await;
+        }
     }
 }

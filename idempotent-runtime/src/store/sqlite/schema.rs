@@ -17,7 +17,8 @@ const INDEXES_AND_TRIGGERS: &str = "
         AND type IN ('index', 'trigger') AND sql IS NOT NULL";
 
 impl Schema for Sqlite {
-    // A column whose type names neither text nor a blob stores the keys `007` and `7` as the same number.
+    // A column whose type names neither text nor a blob stores the keys `007` and `7` as the same number. A pragma
+    // can make LIKE case-sensitive.
     const DESCRIBE_TABLES: &str = "
         WITH
             tables (table_name) AS (
@@ -39,7 +40,8 @@ impl Schema for Sqlite {
             printf('copy its rows to a new table in which `%s` is `text`, and its column and keys use BINARY', name)
         FROM indexed_columns JOIN pragma_table_xinfo(table_name) USING (name)
         WHERE is_unique AND name IN ('consumer', 'sender', 'key', 'entity')
-            AND (upper(coll) <> 'BINARY' OR NOT (type = '' OR type LIKE '%text%' OR type LIKE '%char%' OR type LIKE '%lob%'))";
+            AND (upper(coll) <> 'BINARY'
+                OR NOT (type = '' OR lower(type) LIKE '%text%' OR lower(type) LIKE '%char%' OR lower(type) LIKE '%lob%'))";
 
     const CREATE_TABLES: &str = include_str!("../../../migrations/sqlite/0001_create_tables.sql");
 

@@ -253,14 +253,16 @@ struct Snapshot(BTreeMap<String, Vec<Vec<RawValue>>>);
 impl Snapshot {
     async fn read<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<Self> {
         wait_until_idle(pool).await?;
-        let mut connection = pool.acquire().await?;
+        // The commit of a closed connection may still land. Seen in some tables only, it would count as two changes.
+        let mut transaction = pool.begin_with(DB::BEGIN_SNAPSHOT).await?;
         let mut tables = BTreeMap::new();
-        for table in fetch_text::<DB>(&mut connection, DB::LIST_TABLES).await? {
+        for table in fetch_text::<DB>(&mut transaction, DB::LIST_TABLES).await? {
             let (name, sql) = (table[0].clone(), &table[1]);
-            let mut rows = DB::fetch_raw(&mut connection, sql).await?;
+            let mut rows = DB::fetch_raw(&mut transaction, sql).await?;
             rows.sort_unstable();
             tables.insert(name, rows);
         }
+        transaction.rollback().await?;
         Ok(Self(tables))
     }
 

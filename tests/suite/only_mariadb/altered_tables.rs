@@ -1,5 +1,7 @@
 //! What `migrate` says about other storage engines and collations.
 
+use sqlx::MySqlPool;
+
 use crate::suite::altered_tables::{
     CLAIMS, NOT_BYTEWISE, NOT_DURABLE, POSITIONS, assert_no_defect, assert_reported_and_repaired,
 };
@@ -29,6 +31,23 @@ async fn a_collation_that_ignores_case_is_reported() {
     }
     for key in ["a".repeat(254) + "B", "a".repeat(254) + "b"] {
         assert!(deliver_to(&world.pool, &key, async |_| Ok(())).await.unwrap().is_processed());
+    }
+}
+
+/// The session of whoever repairs a tenant's table may be in another tenant's database.
+#[tokio::test]
+async fn the_repair_names_the_tenants_database() {
+    let mut world = World::new().await;
+    let options = (*world.pool.connect_options()).clone();
+    let name = format!("{} `a", options.get_database().unwrap());
+    let quoted = format!("`{}`", name.replace('`', "``"));
+    world.run(&format!("CREATE DATABASE {quoted}")).await;
+    world.pool = MySqlPool::connect_with(options.database(&name)).await.unwrap();
+    assert_no_defect(&world, "").await;
+
+    for (change, defect) in [("ENGINE = MyISAM", NOT_DURABLE), ("CONVERT TO CHARACTER SET ascii", NOT_BYTEWISE)] {
+        let change = format!("ALTER TABLE {quoted}.{POSITIONS} {change}");
+        assert_reported_and_repaired(&world, &change, POSITIONS, defect).await;
     }
 }
 

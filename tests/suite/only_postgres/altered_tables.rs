@@ -1,5 +1,11 @@
 //! What `migrate` says about unlogged tables, other collations, partitions and views.
 
+use std::str::FromStr as _;
+
+use idempotent_runtime::migrate_in;
+use sqlx::PgPool;
+use sqlx::postgres::PgConnectOptions;
+
 use crate::suite::altered_tables::{
     CLAIMS, NOT_BYTEWISE, NOT_DURABLE, POSITIONS, assert_no_defect, assert_reported_and_repaired,
 };
@@ -42,6 +48,18 @@ async fn an_unlogged_table_behind_a_view_is_reported() {
 }
 
 #[tokio::test]
+async fn an_unlogged_partition_behind_a_view_is_reported() {
+    let world = world_with_claims("PARTITION BY LIST (consumer)").await;
+    let view = "
+        ALTER TABLE processed_messages RENAME TO inbox;
+        CREATE VIEW processed_messages AS TABLE inbox;
+        CREATE SCHEMA storage;
+        CREATE TABLE storage.leaf PARTITION OF inbox DEFAULT";
+    assert_no_defect(&world, view).await;
+    assert_reported_and_repaired(&world, "ALTER TABLE storage.leaf SET UNLOGGED", CLAIMS, NOT_DURABLE).await;
+}
+
+#[tokio::test]
 async fn a_collation_that_ignores_case_is_reported() {
     let world = world_with_claims("").await;
     world.run("CREATE COLLATION caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false)").await;
@@ -62,6 +80,27 @@ async fn a_type_that_ignores_case_is_reported() {
     assert_no_defect(&world, "ALTER TABLE processed_messages ALTER value TYPE citext").await;
 }
 
+/// The service's `search_path` starts with the tenant's schema, and that of whoever repairs it does not.
+#[tokio::test]
+async fn the_repair_names_the_tenants_schema() {
+    let mut world = world_with_claims("").await;
+    world.run("CREATE EXTENSION citext").await;
+    migrate_in(&world.pool, "Tenant.\"a").await.unwrap();
+    let schema = r#""Tenant.""a""#;
+    let options = PgConnectOptions::from_str(world.database.direct_url()).unwrap();
+    world.pool = PgPool::connect_with(options.options([("search_path", schema)])).await.unwrap();
+
+    for (table, change, defect) in [
+        (CLAIMS, "SET UNLOGGED", NOT_DURABLE),
+        (POSITIONS, "SET UNLOGGED", NOT_DURABLE),
+        (CLAIMS, "ALTER key TYPE citext", NOT_BYTEWISE),
+        (POSITIONS, "ALTER entity TYPE citext", NOT_BYTEWISE),
+    ] {
+        let change = format!("ALTER TABLE {schema}.{} {change}", table.trim_matches('`'));
+        assert_reported_and_repaired(&world, &change, table, defect).await;
+    }
+}
+
 #[tokio::test]
 async fn harmless_changes_are_not_reported() {
     let world = world_with_claims("").await;
@@ -69,6 +108,7 @@ async fn harmless_changes_are_not_reported() {
         "ALTER TABLE processed_messages ALTER key TYPE varchar(255) COLLATE \"default\"",
         "CREATE UNLOGGED TABLE deleted AS TABLE processed_messages",
         "CREATE RULE audit AS ON DELETE TO processed_messages DO ALSO INSERT INTO deleted (key) VALUES (old.key)",
+        "CREATE UNLOGGED TABLE archive () INHERITS (processed_messages)",
     ] {
         assert_no_defect(&world, change).await;
     }

@@ -5,6 +5,7 @@ mod cancelled_joins;
 mod citus;
 mod commit;
 mod deferred_in_batch;
+mod large_catalog;
 mod pgbouncer;
 mod renamed_savepoints;
 mod server_log;

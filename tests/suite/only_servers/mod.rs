@@ -10,6 +10,7 @@ mod claim_insert_concurrency;
 mod commit_unknown;
 mod contention;
 mod join_outages;
+mod late_commits;
 mod lock_waits;
 mod lost_connections;
 mod outside_effects;

@@ -30,13 +30,15 @@ impl Schema for MySql {
         SELECT table_name, 'expiry_index', index_name FROM information_schema.statistics
         WHERE table_schema = database() AND table_name = 'processed_messages' AND index_name = 'expires_at';
 
-        SELECT table_name, 'not_durable', concat('ALTER TABLE ', table_name, ' ENGINE = InnoDB')
+        SELECT table_name, 'not_durable', concat('ALTER TABLE `', replace(table_schema, '`', '``'), '`.', table_name,
+            ' ENGINE = InnoDB')
         FROM information_schema.tables
         WHERE table_schema = database() AND table_name IN ('processed_messages', 'processed_messages_positions')
             AND engine IN (SELECT engine FROM information_schema.engines WHERE transactions = 'NO');
 
-        SELECT table_name, 'not_bytewise', concat('ALTER TABLE ', table_name, ' MODIFY `', column_name, '` varchar(',
-            if(column_name IN ('key', 'entity'), 255, 128), ') CHARACTER SET ascii COLLATE ascii_bin NOT NULL')
+        SELECT table_name, 'not_bytewise', concat('ALTER TABLE `', replace(table_schema, '`', '``'), '`.', table_name,
+            ' MODIFY `', column_name, '` varchar(', if(column_name IN ('key', 'entity'), 255, 128),
+            ') CHARACTER SET ascii COLLATE ascii_bin NOT NULL')
         FROM information_schema.columns
         WHERE table_schema = database() AND table_name IN ('processed_messages', 'processed_messages_positions')
             AND column_name IN ('consumer', 'sender', 'key', 'entity') AND collation_name NOT LIKE '%bin'";
@@ -48,6 +50,10 @@ impl Schema for MySql {
 
     const ACTIVE_SESSIONS: Option<&str> =
         Some("SELECT id FROM information_schema.processlist WHERE command <> 'Sleep'");
+
+    // Without autocommit, a transaction may be open, in which the level cannot be set.
+    #[cfg(feature = "testing")]
+    const BEGIN_SNAPSHOT: &str = "COMMIT; SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION";
 
     // The checksum covers invisible columns. It is not enough alone: it ignores where one value ends and the next begins.
     #[cfg(feature = "testing")]

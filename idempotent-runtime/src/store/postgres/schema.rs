@@ -25,8 +25,10 @@ const BEGIN_MIGRATION: &str = "
     SELECT pg_backend_pid() FROM pg_advisory_xact_lock(hashtext('processed_messages'))";
 
 impl Schema for Postgres {
-    // The rows may be stored in partitions, or in the tables behind a view. Every deterministic collation tells different
-    // bytes apart.
+    // - The catalog grows with every tenant. Subqueries probe its indexes where a join might scan it, and are quicker to plan.
+    // - The rows may be stored in partitions, or in the tables behind a view. `pg_partition_tree` would lock the partitions.
+    // - A repair names the schema, because it may be run with another `search_path`.
+    // - Every deterministic collation tells different bytes apart.
     const DESCRIBE_TABLES: &str = "
         SELECT relname, property, value
         FROM pg_class AS class
@@ -35,24 +37,33 @@ impl Schema for Postgres {
             SELECT 'column', attname::text
             FROM pg_attribute WHERE attrelid = class.oid AND attnum > 0 AND NOT attisdropped
             UNION ALL
-            SELECT 'unique_key', string_agg(attname::text, ',')
-            FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey[0:indnkeyatts - 1])
-            WHERE indrelid = class.oid AND indisunique AND indisvalid AND indpred IS NULL
-            GROUP BY indexrelid
+            SELECT 'unique_key', (
+                SELECT string_agg(attname::text, ',') FROM pg_attribute
+                WHERE attrelid = indrelid AND attnum = ANY (indkey[0:indnkeyatts - 1]))
+            FROM pg_index WHERE indrelid = class.oid AND indisunique AND indisvalid AND indpred IS NULL
             UNION ALL
             SELECT 'expiry_index', indexrelid::regclass::text
-            FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = indkey[0]
-            WHERE indrelid = class.oid AND attname = 'expires_at' AND indisvalid AND indpred IS NULL
+            FROM pg_index WHERE indrelid = class.oid AND indisvalid AND indpred IS NULL
+                AND indkey[0] = (SELECT attnum FROM pg_attribute WHERE attrelid = class.oid AND attname = 'expires_at')
             UNION ALL
-            SELECT 'not_durable', format('ALTER TABLE %s SET LOGGED', part.oid::regclass) FROM pg_class AS part
-            WHERE relkind = 'r' AND relpersistence <> 'p' AND coalesce(pg_partition_root(part.oid), part.oid) IN (
-                SELECT class.oid UNION SELECT refobjid FROM pg_depend JOIN pg_rewrite ON pg_rewrite.oid = objid
-                WHERE classid = 'pg_rewrite'::regclass AND ev_class = class.oid AND rulename = '_RETURN')
+            SELECT 'not_durable', format('ALTER TABLE %s.%I SET LOGGED', relnamespace::regnamespace, relname)
+            FROM pg_class AS part
+            WHERE relkind = 'r' AND relpersistence <> 'p' AND part.oid = ANY (ARRAY(
+                WITH RECURSIVE tree (id) AS (
+                    SELECT class.oid
+                    UNION
+                    SELECT refobjid FROM pg_depend WHERE classid = 'pg_rewrite'::regclass
+                        AND objid = (SELECT oid FROM pg_rewrite WHERE ev_class = class.oid AND rulename = '_RETURN')
+                    UNION
+                    SELECT unnest(ARRAY(SELECT inhrelid FROM pg_inherits WHERE inhparent = id)) FROM tree
+                    WHERE (SELECT relkind FROM pg_class WHERE oid = id) = 'p')
+                SELECT id FROM tree))
             UNION ALL
-            SELECT 'not_bytewise', format('ALTER TABLE %s ALTER %I TYPE text COLLATE \"C\"', attrelid::regclass, attname)
-            FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid JOIN pg_collation ON pg_collation.oid = attcollation
-            WHERE attrelid = class.oid AND attname IN ('consumer', 'sender', 'key', 'entity')
-                AND (typname = 'citext' OR typbasetype::regtype::text LIKE '%citext' OR NOT collisdeterministic)
+            SELECT 'not_bytewise', format('ALTER TABLE %I.%I ALTER %I TYPE text COLLATE \"C\"', nspname, relname, attname)
+            FROM pg_attribute
+            WHERE attrelid = class.oid AND attname IN ('consumer', 'sender', 'key', 'entity') AND (
+                (SELECT typname = 'citext' OR typbasetype::regtype::text LIKE '%citext' FROM pg_type WHERE oid = atttypid)
+                OR (SELECT NOT collisdeterministic FROM pg_collation WHERE oid = attcollation))
             UNION ALL
             SELECT 'view', '' WHERE relkind = 'v'
             UNION ALL
@@ -68,10 +79,15 @@ impl Schema for Postgres {
     const ACTIVE_SESSIONS: Option<&str> =
         Some("SELECT pid FROM pg_stat_activity WHERE wait_event_type IS DISTINCT FROM 'Client'");
 
-    // Schemas that start with `pg_` hold the catalog and temporary tables, which other sessions cannot read.
+    #[cfg(feature = "testing")]
+    const BEGIN_SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ; SAVEPOINT unlocked";
+
+    // Schemas that start with `pg_` hold the catalog and temporary tables, which other sessions cannot read. The rollback
+    // keeps the snapshot and releases the table's locks, of which a transaction can hold only a few thousand.
     #[cfg(feature = "testing")]
     const LIST_TABLES: &str = "
-        SELECT format('%I.%I', schemaname, tablename), format('SELECT * FROM %I.%I', schemaname, tablename)
+        SELECT format('%I.%I', schemaname, tablename),
+            format('SELECT * FROM %I.%I; ROLLBACK TO unlocked', schemaname, tablename)
         FROM pg_tables
         WHERE schemaname !~ '^pg_' AND schemaname <> 'information_schema'";
 

@@ -44,6 +44,10 @@ pub(crate) trait Schema: Store {
         )
         SELECT name FROM found";
 
+    /// Begins a transaction in which `testing::check` sees every table as of one moment, whatever the session's defaults.
+    #[cfg(feature = "testing")]
+    const BEGIN_SNAPSHOT: &'static str = "BEGIN";
+
     /// Lists the application's tables for `testing::check`. Each row has a name and the SQL that reads that table.
     #[cfg(feature = "testing")]
     const LIST_TABLES: &'static str;

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 #[test]
+#[cfg_attr(not(snapshot_rust), ignore = "rustdoc's JSON is unstable, so this needs the snapshots' Rust")]
 fn the_public_api_is_as_committed() {
     let status = Command::new(env!("CARGO"))
         .args(["rustdoc", "--package=idempotent-runtime", "--all-features", "--"])

@@ -19,12 +19,12 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
-    env:
-      # The snapshots of compiler errors and of the public API depend on the Rust version.
-      RUSTUP_TOOLCHAIN: 1.95.0
     steps:
       - uses: actions/checkout@v5
+      - run: echo "RUSTUP_TOOLCHAIN=$(cat tests/snapshot-rust-version)" >>"$GITHUB_ENV"
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      - name: Require the snapshots' Rust, because tests/run checks less on any other
+        run: tests/scripts/is-snapshot-rust
       - name: Remove the runner's MySQL, which conflicts with MariaDB's packages
         run: |
           sudo DEBIAN_FRONTEND=noninteractive apt-get purge -y 'mysql-server*' 'mysql-client*'

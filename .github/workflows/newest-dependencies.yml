@@ -1,5 +1,5 @@
 # The runtime uses sqlx-core, which is exempt from semver, so any release of sqlx can break it. Cargo.lock hides that from the
-# other jobs, but not from users.
+# other jobs, but not from users. Users also have the newest Rust.
 name: Newest dependencies
 
 on:
@@ -18,8 +18,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     env:
-      # The snapshots of compiler errors and of the public API depend on the Rust version.
-      RUSTUP_TOOLCHAIN: 1.95.0
+      RUSTUP_TOOLCHAIN: stable
     steps:
       - uses: actions/checkout@v5
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt

@@ -1,4 +1,4 @@
-//! Build script: writes the Rust blocks of each guide page to `$OUT_DIR/PAGE.rs`, which the `docs` tests include.
+//! Writes the Rust blocks of each guide page to `$OUT_DIR/PAGE.rs`, which the `docs` tests include.
 //!
 //! Each block also goes to `PAGE.INDEX.rs`. The two sides of a page's `diff` blocks go to `PAGE.before.rs` and `PAGE.after.rs`.
 
@@ -9,10 +9,8 @@ mod markdown;
 
 const GUIDE: &str = "../idempotent-runtime/src/guide";
 
-fn main() -> io::Result<()> {
+pub(crate) fn write_code_blocks() -> io::Result<()> {
     println!("cargo::rerun-if-changed={GUIDE}");
-    // The tutorial's test runs cargo, which reuses this build only if it has the same wrapper.
-    println!("cargo::rustc-env=WORKSPACE_WRAPPER={}", env::var("RUSTC_WORKSPACE_WRAPPER").unwrap_or_default());
     let output = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     for entry in fs::read_dir(GUIDE)? {
         let entry = entry?;

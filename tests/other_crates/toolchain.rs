@@ -43,11 +43,15 @@ pub async fn handler(_tx: &mut sqlx::SqliteTransaction<'_>, id: u8) -> sqlx::Res
     Ok(id)
 }"#;
     let errors = String::from_utf8(compile("no-replay", source, &[]).stderr).unwrap();
-    assert!(errors.starts_with("error: `replay` requires the `replay` feature"), "{errors}");
-    assert!(errors.contains("src/lib.rs:2:48") && errors.contains("due to 1 previous error"), "{errors}");
+    assert!(errors.contains("`replay` requires the `replay` feature"), "{errors}");
+    if cfg!(snapshot_rust) {
+        assert!(errors.starts_with("error: `replay` requires the `replay` feature"), "{errors}");
+        assert!(errors.contains("src/lib.rs:2:48") && errors.contains("due to 1 previous error"), "{errors}");
+    }
 }
 
 #[test]
+#[cfg_attr(not(snapshot_rust), ignore = "the text of MIR is unstable, so this needs the snapshots' Rust")]
 fn code_coverage_counts_the_lines_of_a_body() {
     let source = r#"
 use idempotent_runtime::idempotent;

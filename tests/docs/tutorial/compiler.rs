@@ -36,7 +36,8 @@ impl Compiler {
     pub(super) fn build(&self, directory: &Path, database_url: &str, target: Target) -> PathBuf {
         let executable = directory.join("credits");
         let mut rustc = Command::new("rustc");
-        rustc.args(["--edition=2024", "--crate-name=credits", "--deny=warnings", "-Cstrip=debuginfo", "src/main.rs"]);
+        rustc.args(["--edition=2024", "--crate-name=credits", "-Cstrip=debuginfo", "src/main.rs"]);
+        rustc.arg(if cfg!(snapshot_rust) { "--deny=warnings" } else { "--cap-lints=allow" });
         rustc.arg("-o").arg(&executable).args((target == Target::Tests).then_some("--test"));
         for path in self.arguments.iter().filter_map(|argument| argument.strip_prefix("-L ")) {
             rustc.args(["-L", path]);

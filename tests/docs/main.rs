@@ -22,6 +22,7 @@ mod markdown;
 mod moving;
 mod nested;
 mod observability;
+mod offset_keys;
 mod pgbouncer;
 mod readme;
 mod runbook;

@@ -1,0 +1,69 @@
+//! The guide's keys for Kafka records that have no id, and its steps for a recreated topic.
+
+use std::ops::Range;
+
+use idempotent_runtime::{Claim, Template, deliver, join};
+use sqlx::PgTransaction;
+
+use crate::fixture::{Fixture, page, recipes};
+
+/// Their names differ only where `LIKE` or a prefix would take one for another.
+const TOPICS: [&str; 3] = ["eu_orders", "eu-orders", "eu_orders2"];
+
+/// Returns the template between `start` and `end` on a page.
+fn template(name: &str, start: &str, end: char) -> String {
+    let page = page(name);
+    let (_, rest) = page.split_once(start).expect(start);
+    rest.split_once(end).unwrap().0.to_owned()
+}
+
+fn key_of_the_second_handler() -> String {
+    template("order", "for this purpose, with\n`key = \"", '"')
+}
+
+fn key_in_the_table_of_transports() -> String {
+    template("transports", "7 days | `", '`')
+}
+
+/// Delivers records of partition 0 as the ordering page's two handlers do, with `key` on the second.
+async fn read(db: &Fixture, key: &str, topic: &str, offsets: Range<i64>) {
+    for offset in offsets {
+        let entity = Template::new("{record.topic}/{record.partition}", &[&topic, &0]).unwrap();
+        let position = Claim::in_sequence("billing.offsets", entity, offset).unwrap();
+        let claim = Claim::new("billing.payments", Template::new(key, &[&topic, &0, &offset]).unwrap()).unwrap();
+        let book_payment = async |tx: &mut PgTransaction<'_>| {
+            sqlx::query("INSERT INTO payments (cents) VALUES (1)").execute(&mut **tx).await
+        };
+        deliver(&db.app, &position, async |tx| join(tx, &claim, book_payment).await).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn the_same_offset_of_two_topics_takes_effect_in_each() {
+    for key in [key_of_the_second_handler(), key_in_the_table_of_transports()] {
+        let db = Fixture::new().await;
+        for _ in 0..2 {
+            read(&db, &key, "orders", 0..1).await;
+            read(&db, &key, "refunds", 0..1).await;
+            assert_eq!(db.count("payments").await, 2, "{key}");
+            // The claims alone must recognise the second round.
+            db.execute("DELETE FROM processed_messages_positions").await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_steps_for_a_recreated_topic_skip_nothing_and_leave_other_topics_alone() {
+    let [reset] = recipes("order");
+    for key in [key_of_the_second_handler(), key_in_the_table_of_transports()] {
+        let db = Fixture::new().await;
+        for topic in TOPICS {
+            read(&db, &key, topic, 0..3).await;
+        }
+        db.execute(&reset.replace("orders", TOPICS[0])).await;
+        assert_eq!((db.count("processed_messages_positions").await, db.count("processed_messages").await), (2, 6));
+
+        read(&db, &key, TOPICS[0], 0..5).await;
+        assert_eq!(db.count("payments").await, 3 * 3 + 5, "{key}");
+    }
+}

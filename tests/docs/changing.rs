@@ -2,6 +2,8 @@
 //!
 //! A program cannot have two versions of one handler, so a `Claim` stands in for the version that is not on the page.
 
+mod key_change;
+
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use idempotent_runtime::{
@@ -13,6 +15,13 @@ use sqlx::{AssertSqlSafe, Executor, Pool};
 use crate::fixture::{Fixture, recipes};
 
 include_page!("changing");
+
+/// Stands for the HTTP page's function, with a body that is only the amount.
+async fn insert_payment(tx: &mut PgTransaction<'_>, account: i64, body: &[u8]) -> sqlx::Result<i64> {
+    let insert = "INSERT INTO payments (account, cents) VALUES ($1, $2) RETURNING id";
+    let cents: i64 = serde_json::from_slice(body).map_err(dead_letter)?;
+    sqlx::query_scalar(insert).bind(account).bind(cents).fetch_one(&mut **tx).await
+}
 
 const PROCESSED: Outcome<()> = Outcome::Processed(());
 const DAY: u64 = 24 * 60 * 60;
@@ -113,67 +122,6 @@ async fn a_renamed_function_and_a_converted_field_find_their_claims() {
 
     run(&db.app, claim("unconverted", b"evt_1")).await.unwrap();
     assert!(testing::stored(&db.app).await.unwrap().contains("consumer=unconverted key=6576745f31\n"));
-}
-
-#[tokio::test]
-async fn claiming_both_keys_lets_old_and_new_instances_run_together() {
-    let db = Fixture::new().await;
-    let event = |id: &str, version| OrderPaid { event_id: id.to_owned(), order: "7".to_owned(), version, cents: 500 };
-    let old_instance = async |id: &str| run(&db.app, claim("billing.orders", id)).await.unwrap();
-    let both_keys = async |id, version| order_paid(&db.app, &event(id, version)).await.unwrap();
-    let after_step_3 = async |version: i64| run(&db.app, claim("billing.orders-v2", ("7", version))).await.unwrap();
-
-    assert_eq!(old_instance("evt_1").await, PROCESSED);
-    assert_eq!(both_keys("evt_1", 1).await, Outcome::Processed(Outcome::Duplicate));
-    assert_eq!(both_keys("evt_2", 2).await, Outcome::Processed(PROCESSED));
-    assert_eq!(old_instance("evt_2").await, Outcome::Duplicate);
-    assert_eq!(both_keys("another id for version 2", 2).await, Outcome::Duplicate);
-    assert_eq!(db.count("payments").await, 1);
-
-    assert_eq!(after_step_3(2).await, Outcome::Duplicate);
-    assert_eq!(after_step_3(3).await, PROCESSED);
-}
-
-/// The HTTP page's handler after step 1.
-#[idempotent(consumer = "api.v1", key = "{key}", sender = "{account}", fingerprint = "{body}", replay, join)]
-async fn pay_by_old_key(tx: &mut PgTransaction<'_>, account: i64, key: &str, body: &[u8]) -> sqlx::Result<i64> {
-    let insert = "INSERT INTO payments (account, cents) VALUES ($1, $2) RETURNING id";
-    let cents: i64 = serde_json::from_slice(body).map_err(dead_letter)?;
-    sqlx::query_scalar(insert).bind(account).bind(cents).fetch_one(&mut **tx).await
-}
-
-#[tokio::test]
-async fn a_response_is_replayed_at_every_step_of_a_key_change() {
-    let db = Fixture::new().await;
-    let one_key = async |consumer, key: &str, body: &[u8]| {
-        let claim = claim(consumer, key).sender(1).fingerprint(Template::new("{body}", &[&body]).unwrap());
-        replay(&db.app, &claim, async |_| Ok::<_, sqlx::Error>(-1)).await
-    };
-    // The old key is the header as it was sent, and the new one has no quotes.
-    let both_keys = async |header: &str, body: &[u8]| {
-        pay_by_new_key(&db.app, 1, header.trim_matches('"'), header, body)
-            .await
-            .map(|outcome| outcome.value().flatten())
-    };
-    let is_mismatch = |error: sqlx::Error| matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. }));
-
-    assert_eq!(one_key("api.v1", r#""old""#, b"500").await.unwrap(), Outcome::Processed(-1));
-    both_keys(r#""new""#, b"no number").await.unwrap_err();
-    for (header, id) in [(r#""old""#, -1), (r#""new""#, 1)] {
-        for _ in 0..2 {
-            assert_eq!(both_keys(header, b"500").await.unwrap(), Some(id), "{header}");
-            assert!(both_keys(header, b"900").await.is_err_and(is_mismatch), "{header}");
-        }
-        assert_eq!(one_key("api.v1", header, b"500").await.unwrap(), Outcome::Replayed(id));
-        // After step 3, the handler returns the value without an `Option`.
-        assert_eq!(one_key("api.v2", header.trim_matches('"'), b"500").await.unwrap(), Outcome::Replayed(id));
-    }
-
-    // Only the old claim can notice this reuse, and it must leave no new claim behind.
-    one_key("api.v1", "reused", b"500").await.unwrap();
-    assert!(both_keys("reused", b"900").await.is_err_and(is_mismatch));
-    assert_eq!(both_keys("reused", b"500").await.unwrap(), Some(-1));
-    assert_eq!(db.count("payments").await, 1);
 }
 
 #[tokio::test]

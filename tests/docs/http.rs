@@ -29,6 +29,11 @@ mod optional_key {
     }
 }
 
+/// Calls the page's handler for account 1.
+pub(crate) async fn pay(pool: &PgPool, key: &str, body: &[u8]) -> Outcome<i64> {
+    create_payment(pool, 1, Some(key), body).await.unwrap()
+}
+
 fn router(pool: PgPool) -> axum::Router {
     let app = axum::Router::new().route("/payments", axum::routing::post(post_payment));
     let app = app.route("/optional", optional_key::route());

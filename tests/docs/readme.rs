@@ -1,10 +1,13 @@
 //! Builds and runs the README's program outside the workspace, with the README's dependencies.
 
+mod compiler_output;
+
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use pulldown_cmark::{Event, Parser, Tag};
+use tempfile::TempDir;
 
 use crate::fixture::repository;
 use crate::markdown::code_blocks;
@@ -22,8 +25,8 @@ fn run(directory: &Path, command: &mut Command) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Runs the program twice, with `source` in place of the README's git URL and `patch` appended to its manifest.
-fn check_program(name: &str, source: &str, patch: &str) {
+/// Creates the program's package, with `source` in place of the README's git URL and `patch` appended to its manifest.
+fn create_package(name: &str, source: &str, patch: &str) -> TempDir {
     let dependencies = code_blocks(README, "toml")[0];
     assert!(dependencies.contains(SOURCE));
     let dependencies = dependencies.replace(SOURCE, source);
@@ -31,7 +34,6 @@ fn check_program(name: &str, source: &str, patch: &str) {
     // The workspace's lock file, profile and target directory let the builds share compiled dependencies.
     let workspace = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
     let profiles = &workspace[workspace.find("[profile.").unwrap()..];
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap();
 
     let directory = tempfile::tempdir().unwrap();
     let project = directory.path();
@@ -40,9 +42,25 @@ fn check_program(name: &str, source: &str, patch: &str) {
     fs::copy(repository().join("Cargo.lock"), project.join("Cargo.lock")).unwrap();
     fs::create_dir(project.join("src")).unwrap();
     fs::write(project.join("src/main.rs"), code_blocks(README, "rust")[0]).unwrap();
+    directory
+}
 
-    run(project, Command::new(env!("CARGO")).args(["build", "--target-dir"]).arg(target));
-    let mut program = Command::new(target.join("debug").join(name));
+fn target() -> &'static Path {
+    Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap()
+}
+
+fn cargo(subcommand: &str) -> Command {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args([subcommand, "--quiet", "--color=never", "--target-dir"]).arg(target());
+    cargo
+}
+
+/// Runs the program twice. The arguments are those of [`create_package`].
+fn check_program(name: &str, source: &str, patch: &str) {
+    let directory = create_package(name, source, patch);
+    let project = directory.path();
+    run(project, &mut cargo("build"));
+    let mut program = Command::new(target().join("debug").join(name));
     assert_eq!(run(project, &mut program), "Processed(500)\nDuplicate\n");
     assert_eq!(run(project, &mut program), "Duplicate\nDuplicate\n");
 }

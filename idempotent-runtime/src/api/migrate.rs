@@ -27,7 +27,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// logs a warning if it cannot.
 ///
 /// It does not touch `_sqlx_migrations`. To manage the tables with your own migrations, copy the SQL files from the
-/// crate's `migrations` folder, as the [guide](crate::guide)'s page on upgrading describes.
+/// crate's `migrations` folder, as the guide's [Migrations](crate::guide::upgrading) page describes.
 ///
 /// # Altered tables
 ///

@@ -105,3 +105,31 @@ async fn with_occurred_at_on_both_only_a_message_beyond_the_retention_is_rejecte
     assert_expired(dated(&db.app, "purged", days_ago(31)).await);
     assert_eq!(db.count("payments").await, 1);
 }
+
+#[idempotent(
+    consumer = "ledger.new",
+    key = "v2:{id}",
+    sequence(entity = "{account}", number = "n", consecutive_from = 1)
+)]
+async fn numbered(tx: &mut PgTransaction<'_>, id: &str, account: i64, n: i64) -> sqlx::Result<Outcome<()>> {
+    numbered_by_old_key(tx, id).await
+}
+
+#[idempotent(consumer = "ledger.old", key = "{id}", join)]
+async fn numbered_by_old_key(tx: &mut PgTransaction<'_>, id: &str) -> sqlx::Result<()> {
+    sqlx::query("INSERT INTO payments (cents) VALUES (1)").execute(&mut **tx).await.map(drop)
+}
+
+/// On the old handler, the sequence would never see the number of an event that the new key skips.
+#[tokio::test]
+async fn a_moved_sequence_keeps_its_position_and_passes_repeated_events() {
+    assert!(page("changing").contains("`sequence` move to the new handler"));
+    let db = Fixture::new().await;
+    run(&db.app, claim("ledger.old", "a").sequence(7, 1).consecutive_from(1)).await.unwrap();
+    db.execute("UPDATE processed_messages_positions SET consumer = 'ledger.new' WHERE consumer = 'ledger.old'").await;
+
+    for (id, number, payments) in [("a", 1, 0), ("a", 2, 0), ("b", 3, 1), ("b", 4, 1), ("c", 5, 2)] {
+        numbered(&db.app, id, 7, number).await.unwrap();
+        assert_eq!(db.count("payments").await, payments, "{id} as number {number}");
+    }
+}

@@ -1,6 +1,6 @@
 //! Deliveries on connections with non-default settings.
 
-use idempotent_runtime::{Outcome, deliver_each, purge, replay};
+use idempotent_runtime::{Outcome, deliver_each, purge, replay, testing};
 use sqlx::{AssertSqlSafe, Executor as _, MySqlPool, MySqlTransaction};
 
 use crate::suite::batch::labels;
@@ -81,5 +81,20 @@ async fn another_default_database_does_not_hide_an_unfinished_join() {
         });
         assert_eq!(labels(&[delivery.await]), ["TransactionLost"]);
         assert_eq!((tenant.effects().await, tenant.claims().await), (0, 0));
+    }
+}
+
+#[tokio::test]
+async fn check_reads_its_snapshots_although_the_session_keeps_a_transaction_open() {
+    for setting in ["SET autocommit = 0", "SET completion_type = 'CHAIN'"] {
+        let world = World::with(beginning_with(setting)).await;
+        testing::check(&world.pool, async |n| world.deliver(&n.to_string()).await).await.expect(setting);
+
+        let leak = async |n: u64| {
+            world.run("INSERT INTO effects VALUES ('beside')").await;
+            world.deliver(&n.to_string()).await
+        };
+        let error = testing::check(&world.pool, leak).await.expect_err(setting).to_string();
+        assert!(error.contains("changed the table effects"), "{setting}: {error}");
     }
 }

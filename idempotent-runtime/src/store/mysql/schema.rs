@@ -53,7 +53,7 @@ impl Schema for MySql {
 
     // Without autocommit, a transaction may be open, in which the level cannot be set.
     #[cfg(feature = "testing")]
-    const BEGIN_SNAPSHOT: &str = "COMMIT; SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION";
+    const BEGIN_SNAPSHOT: &str = "COMMIT AND NO CHAIN; SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; BEGIN";
 
     // The checksum covers invisible columns. It is not enough alone: it ignores where one value ends and the next begins.
     #[cfg(feature = "testing")]

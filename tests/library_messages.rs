@@ -25,8 +25,16 @@ const COMPILERS_OWN: &[&str] = &[
     "variable does not need",
 ];
 
-/// The library's advice, as the name of a type in the compiler's error for an unknown field.
-const ADVICE_IN_A_TYPE: &str = "ForAnEnumCallAMethodInstead";
+/// The library's text in other lines: the name of a type that gives advice, and labels under the source.
+const LIBRARYS_OWN: &[&str] = &[
+    "ForAnEnumCallAMethodInstead",
+    "does not implement `KeyPart`",
+    "expected a timestamp",
+    "expected a type such as",
+    "expected a version that goes up",
+    "expected an integer that fits",
+    "this passes through an `Option`",
+];
 
 /// Returns the lines of `snapshot` that have a message of the library's which `output` lacks.
 pub(crate) fn missing<'a>(snapshot: &'a str, output: &str) -> Vec<&'a str> {
@@ -36,8 +44,8 @@ pub(crate) fn missing<'a>(snapshot: &'a str, output: &str) -> Vec<&'a str> {
 
 /// Returns the parts of a line that the library wrote.
 fn library_text(line: &str) -> Option<Vec<&str>> {
-    if line.contains(ADVICE_IN_A_TYPE) {
-        return Some(vec![ADVICE_IN_A_TYPE]);
+    if let Some(text) = LIBRARYS_OWN.iter().find(|text| line.contains(**text)) {
+        return Some(vec![text]);
     }
     let (kind, text) = line.trim_start().split_once(": ")?;
     let text = text.trim_start();
@@ -70,7 +78,8 @@ fn each_kind_of_the_librarys_messages_is_required() {
         (include_str!("compile_fail/float_in_key.stderr"), "cannot be part of a key"),
         (include_str!("compile_fail/float_in_key.stderr"), "their precision can change"),
         (include_str!("compile_fail/warning_pool.stderr"), "this query runs on a pool"),
-        (include_str!("compile_fail/unknown_field.stderr"), ADVICE_IN_A_TYPE),
+        (include_str!("compile_fail/unknown_field.stderr"), "ForAnEnumCallAMethodInstead"),
+        (include_str!("compile_fail/field_through_option.stderr"), "this passes through"),
     ] {
         let lines = missing(snapshot, &snapshot.replace(text, "other words"));
         assert!(matches!(*lines, [line] if line.contains(text)), "{text}: {lines:?}");

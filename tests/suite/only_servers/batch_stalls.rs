@@ -1,12 +1,14 @@
 //! A body that waits for its own batch's locks, on a connection that the batch knows nothing about.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use idempotent_runtime::{Claim, Isolation, deliver_batch};
 use sqlx::Executor as _;
-use tokio::time::timeout;
+use tokio::time::{resume, timeout};
 
 use crate::suite::batch::{labels, reasons_for_not_sharing};
+use crate::suite::frozen_clock::FrozenClock;
 use crate::suite::harness::{World, record};
 use crate::suite::log;
 
@@ -17,10 +19,15 @@ async fn assert_finishes(statement: &'static str, isolation: Option<Isolation>) 
     let world = World::new().await;
     world.run("CREATE TABLE counters (id int PRIMARY KEY, calls int); INSERT INTO counters VALUES (1, 0)").await;
     log::start();
+    // A busy machine must not make the first body seem slow, or the second would run alone and never stall.
+    let frozen_clock = Cell::new(Some(FrozenClock::start()));
     for call in 0..2 {
         let claims = (0..3).map(|index| Claim::new("tests", (call, index)));
         let claims = claims.map(|claim| Ok(isolation.into_iter().fold(claim?, Claim::isolation)));
-        let batch = deliver_batch(&world.pool, claims, async |tx, _| {
+        let batch = deliver_batch(&world.pool, claims, async |tx, index| {
+            if index == 1 && frozen_clock.take().is_some() {
+                resume();
+            }
             world.pool.execute(UPDATE).await?;
             tx.execute(statement).await?;
             record(tx, "m").await

@@ -10,6 +10,7 @@
 //! | `IDEMPOTENT_TEST_MYSQL` | `mysql://root:secret@127.0.0.1:3306/mysql` |
 //!
 //! If `IDEMPOTENT_TEST_PGBOUNCER` is set, [`Database::postgres`] connects through PgBouncer in transaction mode.
+//! `IDEMPOTENT_TEST_KAFKA` is the folder of jars from which [`Server::kafka`] starts a broker.
 //!
 //! [`Proxy`] sits in front of a server, counts round trips and cuts connections. [`Service`] runs an example program.
 #![allow(clippy::missing_panics_doc, reason = "every function panics on failure, which fails the test")]

@@ -173,3 +173,45 @@ serve() { exec redis-server --bind 127.0.0.1 --port "$port" --appendonly yes; }
 ready() { redis-cli -p "$port" ping; }
 "#,
 };
+
+/// One node that is both broker and controller. `IDEMPOTENT_TEST_KAFKA` is the folder of its jars, which
+/// `tests/engines` downloads, and the options are the controller's port. A group forms without the usual delay, and the
+/// log cleaner looks for work often. The JVM is tuned to start quickly.
+pub(crate) const KAFKA: Program = Program {
+    package: "default-jre-headless",
+    account: "daemon",
+    url: "kafka://127.0.0.1",
+    script: r#"
+stop_signal=KILL
+java="java -Xmx256m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -Djava.net.preferIPv4Stack=true"
+export CLASSPATH="$IDEMPOTENT_TEST_KAFKA/*"
+configure() {
+    cat >server.properties <<END
+node.id=1
+process.roles=broker,controller
+listeners=PLAINTEXT://127.0.0.1:$1,CONTROLLER://127.0.0.1:$options
+controller.listener.names=CONTROLLER
+controller.quorum.voters=1@127.0.0.1:$options
+log.dirs=$PWD/data
+auto.create.topics.enable=false
+offsets.topic.num.partitions=1
+offsets.topic.replication.factor=1
+transaction.state.log.num.partitions=1
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
+group.initial.rebalance.delay.ms=0
+log.cleaner.backoff.ms=200
+log.cleaner.dedupe.buffer.size=2000000
+END
+}
+prepare() {
+    configure 0 # Formatting opens no port.
+    $java kafka.tools.StorageTool format --config server.properties --cluster-id tests
+}
+serve() {
+    configure "$port"
+    exec $java -Djava.io.tmpdir="$PWD" kafka.Kafka server.properties
+}
+ready() { grep -qi ":$(printf %04x "$port") 00000000:0000 0A" /proc/net/tcp; }
+"#,
+};

@@ -2,6 +2,7 @@
 
 use std::env;
 use std::net::Ipv4Addr;
+use std::path::Path;
 
 use sqlx::{AnyConnection, AssertSqlSafe, Connection as _, Executor as _};
 use tokio::sync::OnceCell;
@@ -10,7 +11,7 @@ use url::Url;
 use crate::database::Database;
 use crate::port::free_port;
 use crate::process::Process;
-use crate::program::{MARIADB, MOTO, NATS, PGBOUNCER, POSTGRES, Program, RABBITMQ, REDIS};
+use crate::program::{KAFKA, MARIADB, MOTO, NATS, PGBOUNCER, POSTGRES, Program, RABBITMQ, REDIS};
 
 /// A database server, connection pooler or broker. A private server stops when this value is dropped.
 pub struct Server {
@@ -65,6 +66,12 @@ impl Server {
     /// Starts a NATS server with JetStream.
     pub async fn nats() -> Self {
         Self::start(&NATS, new_account(&NATS)).await
+    }
+
+    /// Starts an Apache Kafka node from the jars that `tests/engines kafka` downloads.
+    pub async fn kafka() -> Self {
+        assert!(env::var_os("IDEMPOTENT_TEST_KAFKA").is_some(), "Kafka is missing: run `tests/engines kafka`");
+        Self::start_with(&KAFKA, Url::parse(KAFKA.url).expect("a URL"), &free_port().to_string()).await
     }
 
     /// Starts an Amazon SQS emulator. It loses its queues on restart, so use a [`Proxy`](crate::Proxy) for outages.
@@ -144,6 +151,12 @@ impl Server {
     #[must_use]
     pub fn log(&self) -> String {
         self.process.as_ref().expect("a private server").log()
+    }
+
+    /// Returns the directory that holds a private server's files.
+    #[must_use]
+    pub fn directory(&self) -> &Path {
+        self.process.as_ref().expect("a private server").directory()
     }
 
     /// Kills the server with `SIGKILL`.

@@ -49,6 +49,7 @@ impl Consumer {
             .set("enable.partition.eof", "true")
             .set("auto.offset.reset", "error") // The default would silently skip to the end of the partition.
             .set("session.timeout.ms", "6000") // How long a killed process keeps its partitions.
+            .set("topic.metadata.refresh.interval.ms", "10000") // How long a new partition waits. The default is 5 min.
             .create_with_context(StoredOffsets { pool: self.pool.clone(), shutdown: self.shutdown.clone() })?;
         client.subscribe(&[TOPIC])?;
         println!("waiting for records in `{TOPIC}`");

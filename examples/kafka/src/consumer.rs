@@ -8,6 +8,7 @@ use std::time::Duration;
 use consumer_support::{Interrupted, RetryPolicy, Shutdown, is_reported_once, outage};
 use futures_util::StreamExt as _;
 use idempotent_runtime::Outcome;
+use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::Consumer as _;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::{ClientConfig, Message as _};
@@ -19,6 +20,7 @@ use crate::handler::{Record, TOPIC, grant_credits, insert_dead_letter, store_dea
 use crate::offsets::{self, Client, StoredOffsets};
 use crate::out_of_range;
 use crate::plan::{DeadLetter, Plan};
+use crate::topic_id::TopicId;
 
 const BATCH_SIZE: usize = 64;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -50,7 +52,13 @@ impl Consumer {
             .set("auto.offset.reset", "error") // The default would silently skip to the end of the partition.
             .set("session.timeout.ms", "6000") // How long a killed process keeps its partitions.
             .set("topic.metadata.refresh.interval.ms", "10000") // How long a new partition waits. The default is 5 min.
-            .create_with_context(StoredOffsets { pool: self.pool.clone(), shutdown: self.shutdown.clone() })?;
+            .set("debug", "topic") // Logs the line that `TopicId` reads.
+            .set_log_level(RDKafkaLogLevel::Debug)
+            .create_with_context(StoredOffsets {
+                pool: self.pool.clone(),
+                shutdown: self.shutdown.clone(),
+                topic_id: TopicId::default(),
+            })?;
         client.subscribe(&[TOPIC])?;
         println!("waiting for records in `{TOPIC}`");
         Ok(client)
@@ -60,7 +68,16 @@ impl Consumer {
     async fn consume(&self, client: &Client) -> anyhow::Result<()> {
         // `ready_chunks` takes what has already arrived, so a lone record does not wait for a full batch.
         let mut batches = pin!(client.stream().ready_chunks(BATCH_SIZE).take_until(self.shutdown.cancelled()));
-        while let Some(batch) = batches.next().await {
+        let topic_id = &client.context().topic_id;
+        loop {
+            let batch = tokio::select! {
+                batch = batches.next() => batch,
+                // A new topic that ends at the old position yields no batch.
+                () = topic_id.changed.notified() => Some(Vec::new()),
+            };
+            let Some(batch) = batch else { return Ok(()) };
+            topic_id.check(&self.pool, &self.shutdown).await?;
+
             let mut records = Vec::new();
             let mut at_end = BTreeSet::new();
             for received in batch {
@@ -87,7 +104,6 @@ impl Consumer {
                 offsets::catch_up(client, partition).await?;
             }
         }
-        Ok(())
     }
 
     /// Returns once every record is applied or dead-lettered.
@@ -168,6 +184,7 @@ fn check_recoverable(error: KafkaError) -> anyhow::Result<()> {
             | Code::PollExceeded
             | Code::RequestTimedOut
             | Code::Resolve
+            | Code::UnknownPartition
             | Code::UnknownTopicOrPartition,
         ) => {
             eprintln!("Kafka is unavailable: {error}");

@@ -5,6 +5,7 @@ use sqlx::{PgExecutor, PgPool, PgTransaction};
 
 pub(crate) const SCHEMA: &str = r#"
     CREATE TABLE IF NOT EXISTS accounts (name text PRIMARY KEY, cents bigint NOT NULL);
+    CREATE TABLE IF NOT EXISTS topic_ids (topic text PRIMARY KEY, id text NOT NULL);
     CREATE TABLE IF NOT EXISTS dead_letters (
         partition int,
         "offset"  bigint,

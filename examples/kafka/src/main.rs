@@ -14,6 +14,7 @@ mod handler;
 mod offsets;
 mod out_of_range;
 mod plan;
+mod topic_id;
 
 use consumer_support::{RetryPolicy, load_timeout, open_database, required_setting, run_until_shutdown};
 

@@ -2,6 +2,8 @@
 
 use consumer_support::{Shutdown, outage};
 use idempotent_runtime::{Claim, deliver, position_of};
+use rdkafka::client::DefaultClientContext;
+use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, Consumer as _, ConsumerContext, Rebalance, StreamConsumer};
 use rdkafka::{ClientContext, Offset};
 use sqlx::PgPool;
@@ -9,6 +11,7 @@ use tokio::runtime::Handle;
 use tokio::task::block_in_place;
 
 use crate::handler::{CONSUMER, TOPIC, entity};
+use crate::topic_id::TopicId;
 
 pub(crate) type Client = StreamConsumer<StoredOffsets>;
 
@@ -16,9 +19,15 @@ pub(crate) type Client = StreamConsumer<StoredOffsets>;
 pub(crate) struct StoredOffsets {
     pub(crate) pool: PgPool,
     pub(crate) shutdown: Shutdown,
+    pub(crate) topic_id: TopicId,
 }
 
-impl ClientContext for StoredOffsets {}
+impl ClientContext for StoredOffsets {
+    fn log(&self, level: RDKafkaLogLevel, facility: &str, line: &str) {
+        self.topic_id.read_log(line);
+        DefaultClientContext.log(level, facility, line);
+    }
+}
 
 impl ConsumerContext for StoredOffsets {
     fn pre_rebalance(&self, _: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
@@ -47,7 +56,7 @@ pub(crate) fn report_progress(client: &Client, partition: i32, offset: i64) {
 /// Transaction markers and aborted records have offsets, but the client does not return them. If the position stayed
 /// before them, their expiry would look like lost records.
 pub(crate) async fn catch_up(client: &Client, partition: i32) -> anyhow::Result<()> {
-    let StoredOffsets { pool, shutdown } = &**client.context();
+    let StoredOffsets { pool, shutdown, .. } = &**client.context();
     let mut position = outage::retry_database(shutdown, || last_offset(pool, partition)).await?;
     let read = client.position()?.find_partition(TOPIC, partition).map(|element| element.offset());
     if let Some(Offset::Offset(next)) = read

@@ -36,7 +36,7 @@ fn find_cause(next: i64, log: &Range<i64>) -> Option<Cause> {
 
 /// Examines the assigned partitions, because the client's error names none. After `Ok`, a new client can resume.
 pub(crate) async fn resolve(client: &Client) -> anyhow::Result<()> {
-    let StoredOffsets { pool, shutdown } = &**client.context();
+    let StoredOffsets { pool, shutdown, .. } = &**client.context();
     let mut problems = Vec::new();
     let mut has_repaired = false;
     for assignment in client.assignment()?.elements() {

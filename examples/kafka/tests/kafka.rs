@@ -225,6 +225,7 @@ async fn the_advice_for_a_truncated_log_doubles_nothing() {
 
     // Partitions 2 and 3 lose their last record.
     let setup = Setup::with_empty_topic(setup.database);
+    setup.database.execute("DELETE FROM topic_ids").await;
     setup.publish_credits(10).await;
     let mut consumer = setup.start_consumer("1").await;
     assert!(!consumer.wait().await.success());

@@ -1,103 +1,13 @@
-//! Runs the consumer against PostgreSQL and librdkafka's mock cluster.
+//! The cases that run on the mock cluster and on Apache Kafka.
 
 use std::time::{Duration, Instant};
 
-use rdkafka::consumer::{BaseConsumer, Consumer as _};
-use rdkafka::mocking::MockCluster;
-use rdkafka::producer::{DefaultProducerContext, FutureProducer, FutureRecord, Producer as _};
-use rdkafka::{ClientConfig, Offset, TopicPartitionList};
-use servers::{PostgresFixture, Service, eventually};
-use sqlx::AssertSqlSafe;
+use rdkafka::Offset;
+use rdkafka::producer::{FutureRecord, Producer as _};
+use servers::Service;
 
-const PARTITIONS: i32 = 4;
-const BROKER_ID: i32 = 1;
-/// Slightly more than the bytes that Kafka adds to a record in a batch of its own.
-const RECORD_OVERHEAD: usize = 85;
-const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
-const READY: &str = "waiting for records";
-const CREDIT: &str = r#"{"account":"one","cents":1}"#;
-const EFFECTS: &str = "SELECT sum(cents) FROM accounts";
-const DEAD_LETTERS: &str = "SELECT count(*) FROM dead_letters";
-const RECORDS_DONE: &str = "SELECT sum(number + 1) FROM processed_messages_positions";
-
-struct Setup {
-    database: PostgresFixture,
-    producer: FutureProducer,
-    cluster: MockCluster<'static, DefaultProducerContext>,
-}
-
-fn config(cluster: &MockCluster<'_, DefaultProducerContext>) -> ClientConfig {
-    let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", cluster.bootstrap_servers()).set("message.max.bytes", "10000000");
-    config
-}
-
-impl Setup {
-    async fn new() -> Self {
-        Self::with_empty_topic(PostgresFixture::start().await)
-    }
-
-    fn with_empty_topic(database: PostgresFixture) -> Self {
-        let cluster = MockCluster::new(1).unwrap();
-        cluster.create_topic("credits", PARTITIONS, 1).unwrap();
-        Self { database, producer: config(&cluster).create().unwrap(), cluster }
-    }
-
-    async fn start_consumer(&self, max_attempts: &str) -> Service {
-        let mut consumer = Service::new(env!("CARGO_BIN_EXE_kafka"))
-            .env("DATABASE_URL", self.database.server.url())
-            .env("KAFKA_BROKERS", self.cluster.bootstrap_servers())
-            .env("MAX_ATTEMPTS", max_attempts)
-            .env("RETRY_DELAY_MS", "200");
-        consumer.start_until(READY).await;
-        consumer
-    }
-
-    async fn publish(&self, partition: i32, payload: &str) {
-        let record = FutureRecord::<(), _>::to("credits").partition(partition).payload(payload);
-        self.producer.send(record, Duration::ZERO).await.unwrap();
-    }
-
-    async fn publish_credits(&self, count: i32) {
-        futures_util::future::join_all((0..count).map(|number| self.publish(number % PARTITIONS, CREDIT))).await;
-    }
-
-    /// The mock cluster retains 5 MiB for each partition, and these two records leave no room for a third.
-    async fn publish_two_credits_and_expire_the_rest(&self, partition: i32) {
-        let padding = " ".repeat((5 << 20) - 2 * (CREDIT.len() + RECORD_OVERHEAD));
-        self.publish(partition, CREDIT).await;
-        self.publish(partition, &format!("{CREDIT}{padding}")).await;
-    }
-
-    /// Runs the statements that the consumer's error suggests.
-    async fn follow_advice(&self, consumer: &Service) {
-        for statement in consumer.log().lines().filter(|line| line.starts_with("UPDATE")) {
-            let result = sqlx::raw_sql(AssertSqlSafe(statement)).execute(&self.database.pool).await.unwrap();
-            assert_eq!(result.rows_affected(), 1);
-        }
-    }
-
-    /// Waits until the group's offset for each of the first partitions is what a lag monitor should see.
-    async fn wait_for_group_offsets(&self, expected: &[Offset]) {
-        let monitor: BaseConsumer = config(&self.cluster).set("group.id", "billing").create().unwrap();
-        let mut partitions = TopicPartitionList::new();
-        partitions.add_partition_range("credits", 0, PARTITIONS - 1);
-        eventually(&format!("the group's offsets are {expected:?}"), async || {
-            let committed = monitor.committed_offsets(partitions.clone(), REQUEST_TIMEOUT).unwrap();
-            committed.elements().iter().zip(expected).all(|(element, offset)| element.offset() == *offset)
-        })
-        .await;
-    }
-
-    async fn counts(&self, kills: usize) -> String {
-        let messages = self.database.number(RECORDS_DONE).await;
-        let failing = self.database.number(DEAD_LETTERS).await;
-        let effects = self.database.number(EFFECTS).await;
-        let counts = format!("{messages} messages, {failing} failing, {kills} kills, {effects} effects");
-        println!("{counts}");
-        counts
-    }
-}
+use crate::cluster::REQUEST_TIMEOUT;
+use crate::setup::{CREDIT, EFFECTS, READY, RECORDS_DONE, Setup};
 
 #[tokio::test]
 async fn each_record_takes_effect_once_when_consumers_are_killed() {
@@ -142,11 +52,11 @@ async fn a_failing_record_backs_off_and_its_successors_keep_their_attempts() {
 
 #[tokio::test]
 async fn the_consumer_shuts_down_while_the_broker_is_down() {
-    let setup = Setup::new().await;
+    let mut setup = Setup::new().await;
     let mut consumer = setup.start_consumer("1").await;
     setup.publish_credits(4).await;
     setup.database.wait_for(RECORDS_DONE, 4).await;
-    setup.cluster.broker_down(BROKER_ID).unwrap();
+    setup.cluster.kill().await;
     consumer.wait_for("Kafka is unavailable", 1).await;
     consumer.terminate().await;
     assert_eq!(setup.counts(consumer.kills()).await, "4 messages, 0 failing, 0 kills, 4 effects");
@@ -200,11 +110,11 @@ async fn outages_cost_no_attempts_and_shutdown_finishes_the_batch() {
     setup.database.server.restart().await;
     setup.database.wait_for(RECORDS_DONE, 100).await;
 
-    setup.cluster.broker_down(BROKER_ID).unwrap();
+    setup.cluster.kill().await;
     consumer.wait_for("Kafka is unavailable", 1).await;
-    setup.cluster.broker_up(BROKER_ID).unwrap();
+    setup.cluster.restart().await;
     // Child processes inherit the mock's sockets, so the old producer never saw its connection close.
-    setup.producer = config(&setup.cluster).create().unwrap();
+    setup.producer = setup.cluster.producer_config().create().unwrap();
     setup.publish_credits(100).await;
     setup.database.wait_for(RECORDS_DONE, 200).await;
 
@@ -223,8 +133,8 @@ async fn the_advice_for_a_truncated_log_doubles_nothing() {
     setup.database.wait_for(RECORDS_DONE, 12).await;
     consumer.terminate().await;
 
-    // Partitions 2 and 3 lose their last record.
-    let setup = Setup::with_empty_topic(setup.database);
+    // Partitions 2 and 3 lose their last record. A new topic stands in for the old one, whose id a truncation would keep.
+    let setup = setup.with_new_topic().await;
     setup.database.execute("DELETE FROM topic_ids").await;
     setup.publish_credits(10).await;
     let mut consumer = setup.start_consumer("1").await;
@@ -243,8 +153,7 @@ async fn the_advice_for_a_truncated_log_doubles_nothing() {
 async fn expired_transaction_markers_do_not_stop_the_consumer() {
     let mut setup = Setup::new().await;
     let mut consumer = setup.start_consumer("1").await;
-    setup.producer = config(&setup.cluster).set("transactional.id", "shop").create().unwrap();
-    setup.producer.init_transactions(REQUEST_TIMEOUT).unwrap();
+    setup.producer = setup.cluster.transactional_producer();
     setup.producer.begin_transaction().unwrap();
     setup.publish_credits(2).await;
     setup.producer.commit_transaction(REQUEST_TIMEOUT).unwrap();
@@ -252,7 +161,7 @@ async fn expired_transaction_markers_do_not_stop_the_consumer() {
     consumer.terminate().await;
     setup.wait_for_group_offsets(&[Offset::Offset(2), Offset::Offset(2)]).await;
 
-    setup.producer = config(&setup.cluster).create().unwrap();
+    setup.producer = setup.cluster.producer_config().create().unwrap();
     for partition in [0, 1] {
         setup.publish_two_credits_and_expire_the_rest(partition).await;
     }
@@ -287,7 +196,7 @@ async fn every_compression_format_is_read() {
     let mut setup = Setup::new().await;
     let mut consumer = setup.start_consumer("1").await;
     for format in ["gzip", "snappy", "lz4", "zstd"] {
-        setup.producer = config(&setup.cluster).set("compression.type", format).create().unwrap();
+        setup.producer = setup.cluster.producer_config().set("compression.type", format).create().unwrap();
         // The producer only compresses a batch if that makes it smaller.
         setup.publish(0, &format!("{CREDIT:1000}")).await;
     }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use consumer_support::{RetryPolicy, Verdict, is_reported_once};
-use idempotent_runtime::Outcome;
+use idempotent_runtime::{Error, Outcome};
 
 use crate::handler::Record;
 
@@ -33,6 +33,11 @@ impl Plan {
         match result {
             None => self.remaining.push(record),
             Some(Ok(outcome)) => println!("{partition}/{offset}: {}", outcome.as_str()),
+            // The partition's previous owner is stuck in a transaction. That says nothing about this record.
+            Some(Err(error)) if matches!(Error::find(&error), Some(Error::InProgress { .. })) => {
+                println!("{partition}/{offset}: waiting for another consumer: {error}");
+                self.retry(record, policy.delay(1));
+            }
             // An error that is reported once cannot wait. It is stored without advancing the position.
             Some(Err(error)) if is_blocked && !is_reported_once(&error) => self.retry(record, policy.delay(1)),
             Some(Err(error)) => {

@@ -126,6 +126,24 @@ async fn outages_cost_no_attempts_and_shutdown_finishes_the_batch() {
 }
 
 #[tokio::test]
+async fn waiting_for_a_locked_position_costs_no_attempts() {
+    let setup = Setup::new().await;
+    let mut consumer = setup.start_consumer("1").await;
+    setup.publish(0, CREDIT).await;
+    setup.database.wait_for(RECORDS_DONE, 1).await;
+
+    // The partition's previous owner holds this lock if it freezes in the middle of a transaction.
+    let mut frozen = setup.database.pool.begin().await.unwrap();
+    sqlx::query("SELECT FROM processed_messages_positions FOR UPDATE").execute(&mut *frozen).await.unwrap();
+    setup.publish(0, CREDIT).await;
+    consumer.wait_for("0/1: ", 1).await;
+    frozen.rollback().await.unwrap();
+
+    setup.database.wait_for(RECORDS_DONE, 2).await;
+    assert_eq!(setup.counts(consumer.kills()).await, "2 messages, 0 failing, 0 kills, 2 effects");
+}
+
+#[tokio::test]
 async fn the_advice_for_a_truncated_log_doubles_nothing() {
     let setup = Setup::new().await;
     let mut consumer = setup.start_consumer("1").await;

@@ -101,8 +101,10 @@ async fn a_consumer_that_lost_its_partitions_while_paused_repeats_nothing() {
     send(&setup, 0..10);
     setup.database.wait_for_blocked_write().await;
     paused.signal("STOP").await;
-    // Its transaction would otherwise keep the positions locked, and the other consumer waiting.
-    setup.database.execute("SELECT pg_terminate_backend(pid) FROM pg_locks WHERE NOT granted").await;
+    // Its transactions would otherwise keep the positions locked, and the other consumer waiting.
+    let disconnect = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+                      WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()";
+    setup.database.execute(disconnect).await;
     drop(lock);
 
     let mut other = setup.start_consumer("8").await;

@@ -107,6 +107,41 @@ fn expand_text(arguments: &str, item: &str) -> String {
 }
 
 #[test]
+fn a_sentence_appears_only_with_the_options_that_make_it_true() {
+    let item = "async fn grant(tx: &mut PgConnection, event: &Event, ids: Vec<u8>) -> sqlx::Result<()> {}";
+    let key = r#"key = "{event.id}""#;
+    let newest = r#"sequence(entity = "{event.order}", number = "event.n")"#;
+    let consecutive = r#"sequence(entity = "{event.order}", number = "event.n", consecutive_from = 1)"#;
+    let each = r#"key = "{id}", each = "id in ids""#;
+    let batch = r#"batch(name = "all", over = "event")"#;
+    let (time, wait) = (r#"occurred_at = "event.created""#, r#"wait = "1s""#);
+    let fingerprint = r#"fingerprint = "{event.cents}""#;
+    let documentation = |options: &[&str]| {
+        let expanded = expand_text(&options.join(", "), item);
+        assert!(expanded.contains("**Consumer**"), "{expanded}");
+        expanded
+    };
+    for (text, with, without) in [
+        ("applies only to that item", vec![each], vec![key]),
+        ("says whether to retry it", vec![key], vec![each]),
+        ("Outcome::Duplicate) if its key is known", vec![key, newest], vec![newest]),
+        ("Outcome::Replayed) if its key is known", vec![key, newest, "replay"], vec![key, newest]),
+        ("A known key uses up its number", vec![key, consecutive], vec![consecutive]),
+        ("FutureTimestamp", vec![key, newest, time], vec![key, time]),
+        ("Expired", vec![key, newest, time], vec![newest, time]),
+        ("SQLite ignores it", vec![key, wait, "join"], vec![key, wait]),
+        ("message or entity", vec![newest, wait], vec![key, wait]),
+        ("keys must be unique", vec![key], vec![newest]),
+        ("entities must be unique", vec![newest], vec![key]),
+        ("the same entity do not run", vec![newest, batch], vec![consecutive, batch]),
+        ("unless the error is", vec![key, newest, batch, fingerprint], vec![key, newest, batch]),
+    ] {
+        assert!(documentation(&with).contains(text), "{text}");
+        assert!(!documentation(&without).contains(text), "{text}");
+    }
+}
+
+#[test]
 fn the_documentation_opens_with_the_identity_and_ends_with_escaping() {
     let item = "async fn grant(tx: &mut PgConnection, event: &Event) -> sqlx::Result<()> {}";
     let expanded = expand_text(r#"key = "{event.id}", replay, batch(name = "all", over = "event")"#, item);

@@ -13,6 +13,7 @@ extern crate self as my_service;
 mod changing;
 mod errors;
 mod fixture;
+mod generated;
 #[expect(unused_imports, reason = "`use my_service as _` is exempt only if it names a dependency, not an alias")]
 mod handlers;
 mod http;

@@ -17,7 +17,7 @@ const SOURCE: &str = r#"git = "file:///path/to/idempotent""#;
 const CRATES: [&str; 2] = ["idempotent-macros", "idempotent-runtime"];
 
 /// Runs a command in `directory` and returns its output.
-fn run(directory: &Path, command: &mut Command) -> String {
+pub(crate) fn run(directory: &Path, command: &mut Command) -> String {
     // Git sets these for hooks, and they would point the commands at the real repository.
     command.env_remove("GIT_DIR").env_remove("GIT_INDEX_FILE").env_remove("GIT_WORK_TREE");
     let output = command.current_dir(directory).output().unwrap();
@@ -45,11 +45,16 @@ fn create_package(name: &str, source: &str, patch: &str) -> TempDir {
     directory
 }
 
-fn target() -> &'static Path {
+/// Creates the package with a dependency on this checkout.
+pub(crate) fn package(name: &str) -> TempDir {
+    create_package(name, &format!("path = '{}'", repository().join("idempotent-runtime").display()), "")
+}
+
+pub(crate) fn target() -> &'static Path {
     Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap()
 }
 
-fn cargo(subcommand: &str) -> Command {
+pub(crate) fn cargo(subcommand: &str) -> Command {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args([subcommand, "--quiet", "--color=never", "--target-dir"]).arg(target());
     cargo

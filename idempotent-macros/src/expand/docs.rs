@@ -38,8 +38,16 @@ pub(super) fn batch_function(handler: &Ident, options: &Options, batch: &Batch) 
          A message that fails gets its own `Err`, and the others commit. {disposition} says whether to retry it."
     );
     if let Some(sequence) = &options.sequence {
-        let error = if sequence.consecutive_from.is_some() { "Error::SequenceGap" } else { "Error::PredecessorFailed" };
-        text = format!("{text} Later messages of the same entity do not run, and get {}.", link(error));
+        let held_back =
+            format!("Later messages of the same entity do not run, and get {}", link("Error::PredecessorFailed"));
+        let successors = if sequence.consecutive_from.is_some() {
+            format!("A message whose preceding number has not been applied gets {}", link("Error::SequenceGap"))
+        } else if options.fingerprint.is_some() {
+            format!("{held_back}, unless the error is {}", link("Error::FingerprintMismatch"))
+        } else {
+            held_back
+        };
+        text = format!("{text} {successors}.");
     }
     parse_quote_spanned!(Span::mixed_site()=> #[doc = #text])
 }
@@ -51,7 +59,11 @@ fn section(options: &Options) -> String {
     if !other_options.is_empty() {
         paragraphs.push(other_options.join("\n"));
     }
-    paragraphs.extend(options.key.as_ref().map(describe_key));
+    if let Some(key) = &options.key {
+        paragraphs.push("## How the key is stored".to_owned());
+        paragraphs.push(describe_field_text(options));
+        paragraphs.push(describe_key(key));
+    }
     paragraphs.join("\n\n")
 }
 
@@ -78,21 +90,31 @@ fn summary(options: &Options) -> String {
         ),
     };
     let next_step = if options.join { "commit the transaction and then acknowledge" } else { "acknowledge" };
-    format!(
-        "{behaviour} On `Ok`, {next_step} the delivery. On `Err`, {} says whether to retry it, and {} lists the \
-         library's own errors.",
-        link("Disposition::of"),
-        link("Error"),
-    )
+    let (error, disposition) = (link("Error"), link("Disposition::of"));
+    let on_error = if options.each.is_some() {
+        format!(
+            "If an {error} has an `index`, {disposition} applies only to that item: deliver the others again. For any \
+             other `Err`, see {}.",
+            link("guide::batches"),
+        )
+    } else {
+        format!("On `Err`, {disposition} says whether to retry it, and {error} lists the library's own errors.")
+    };
+    format!("{behaviour} On `Ok`, {next_step} the delivery. {on_error}")
 }
 
 /// Lists the options that decide whether two deliveries are the same message.
 fn describe_identity(options: &Options) -> Vec<String> {
     let Options { consumer, retention, .. } = options;
     let mut items = vec![format!("- **Consumer** {}: renaming it makes every message new again.", code(consumer))];
+    let ids = match (&options.key, &options.sequence) {
+        (Some(_), Some(_)) => "keys and entities",
+        (Some(_), None) => "keys",
+        (None, _) => "entities",
+    };
     items.push(match options.sender.as_ref().filter(|sender| !sender.source.is_empty()) {
-        Some(sender) => format!("- **Sender** {}: keys only need to be unique within a sender.", code(&sender.source)),
-        None => "- **Sender** none: keys must be unique across all senders.".to_owned(),
+        Some(sender) => format!("- **Sender** {}: {ids} only need to be unique within a sender.", code(&sender.source)),
+        None => format!("- **Sender** none: {ids} must be unique across all senders."),
     });
     if let Some(key) = &options.key {
         items.push(format!(
@@ -113,16 +135,21 @@ fn describe_checks(options: &Options) -> Vec<String> {
     let link = |item| link(item, options);
     let mut items = Vec::new();
     if let Some(occurred_at) = &options.occurred_at {
-        let effect = if options.key.is_some() {
-            format!(
-                "an unknown message that is older than the retention fails with {}, because it may have been processed \
-                 and purged",
+        let mut failures = Vec::new();
+        if options.sequence.is_some() {
+            failures.push(format!("with {} if it is more than a day ahead", link("Error::FutureTimestamp")));
+        }
+        if options.key.is_some() {
+            failures.push(format!(
+                "with {} if it is older than the retention, because it may have been processed and purged",
                 link("Error::Expired"),
-            )
-        } else {
-            format!("a message that is more than a day ahead fails with {}", link("Error::FutureTimestamp"))
-        };
-        items.push(format!("- **Occurred at** {}: {effect}.", code(&occurred_at.source)));
+            ));
+        }
+        items.push(format!(
+            "- **Occurred at** {}: a message that would run fails {}.",
+            code(&occurred_at.source),
+            failures.join(", and "),
+        ));
     }
     if let Some(fingerprint) = &options.fingerprint {
         items.push(format!(
@@ -142,10 +169,11 @@ fn describe_sequence(sequence: &Sequence, options: &Options) -> String {
     let entity = code(&sequence.entity.source);
     let number = code(&sequence.number.source);
     if let Some(first) = sequence.consecutive_from {
+        let known_key = if options.key.is_some() { " A known key uses up its number without running." } else { "" };
         return format!(
             "- **Sequence** {entity}: every {number} runs once and in order (`consecutive_from = {first}`). A message \
              that arrives early fails with {} and must be redelivered. A number that was already applied is skipped, \
-             and one below {first} fails with {}.",
+             and one below {first} fails with {}.{known_key}",
             link("Error::SequenceGap"),
             link("Error::BelowFirstNumber"),
         );
@@ -154,9 +182,11 @@ fn describe_sequence(sequence: &Sequence, options: &Options) -> String {
         Ties::Skip => "greater than",
         Ties::Run => "greater than or equal to (`ties = \"run\"`)",
     };
+    let duplicate = link(if options.replay.is_some() { "Outcome::Replayed" } else { "Outcome::Duplicate" });
+    let known_key = if options.key.is_some() { format!(", or {duplicate} if its key is known") } else { String::new() };
     format!(
         "- **Sequence** {entity}: a message runs only if its {number} is {comparison} the last one applied. Otherwise \
-         it is {}.",
+         it is {}{known_key}.",
         link("Outcome::Stale"),
     )
 }
@@ -173,9 +203,11 @@ fn describe_transaction(options: &Options) -> Vec<String> {
         items.push(format!("- **Isolation** {level}: the isolation level of the transaction. SQLite ignores it."));
     }
     if let Some(wait) = &options.wait {
+        let subject = if options.sequence.is_some() { "message or entity" } else { "message" };
+        let exception = if options.join { " With `join`, SQLite ignores it." } else { "" };
         items.push(format!(
-            "- **Wait** {wait}: how long to wait for a concurrent delivery of the same message before failing with \
-             {}.",
+            "- **Wait** {wait}: how long to wait for a concurrent delivery of the same {subject} before failing with \
+             {}.{exception}",
             link("Error::InProgress", options),
         ));
     }
@@ -190,6 +222,16 @@ fn describe_transaction(options: &Options) -> Vec<String> {
     items
 }
 
+/// The macro cannot see a field's type, so it refers to the trait for that step.
+fn describe_field_text(options: &Options) -> String {
+    // Without `trait@`, rustdoc would warn that the derive macro has the same name.
+    let key_part = match options.runtime.doc_path() {
+        Some(runtime) => format!("[`KeyPart`](trait@{runtime}::KeyPart)"),
+        None => code("KeyPart"),
+    };
+    format!("A field first becomes text as {key_part} describes, and the examples start from that text.")
+}
+
 /// Explains how the key is stored, with a table of examples.
 fn describe_key(key: &Template) -> String {
     let header = key.fields.iter().map(|field| code(&field.source)).chain(once("stored key".to_owned()));
@@ -199,8 +241,8 @@ fn describe_key(key: &Template) -> String {
     }
     let encoded = punctuation(key).into_iter().chain(once('%')).map(code).collect::<Vec<_>>().join(", ");
     format!(
-        "## How the key is stored\n\n{table}\nWithin a field, {encoded}, spaces and non-ASCII characters are \
-         percent-encoded. A key longer than 255 bytes is stored as `%sha256:` followed by its digest."
+        "{table}\nWithin a field, {encoded}, spaces and control or non-ASCII characters are percent-encoded. A key \
+         longer than 255 bytes after encoding is stored as `%sha256:` followed by its digest."
     )
 }
 

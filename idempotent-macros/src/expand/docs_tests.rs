@@ -34,7 +34,7 @@ fn the_example_is_what_is_stored() {
 #[test]
 fn examples_are_a_markdown_table() {
     let text = describe_key(&parse("v1/{event.id}:{{{event.part}}}"));
-    assert!(text.contains("\n\n| `event.id` | `event.part` | stored key |\n| --- | --- | --- |\n"), "{text}");
+    assert!(text.starts_with("| `event.id` | `event.part` | stored key |\n| --- | --- | --- |\n"), "{text}");
     assert!(text.contains("| `42` | `7` | `v1/42:{7}` |\n| `a/b c` | `7` | `v1/a%2Fb%20c:{7}` |\n"), "{text}");
     assert!(text.contains("Within a field, `/`, `:`, `{`, `}`, `%`, spaces and"), "{text}");
     assert!(describe_key(&parse("{event.id}|`")).contains("| `` a`b c `` | `` a%60b%20c\\|` `` |"));

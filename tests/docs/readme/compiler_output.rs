@@ -2,15 +2,8 @@
 
 use std::fs;
 
-use tempfile::TempDir;
-
-use super::{README, cargo, create_package, run, target};
-use crate::fixture::repository;
+use super::{README, cargo, package, run, target};
 use crate::markdown::code_blocks;
-
-fn package(name: &str) -> TempDir {
-    create_package(name, &format!("path = '{}'", repository().join("idempotent-runtime").display()), "")
-}
 
 #[test]
 fn the_error_is_the_compilers() {

@@ -168,7 +168,8 @@ impl Claim {
 
     /// Sets what happens to a new key whose [`sequence`](Self::sequence) number equals the last one.
     ///
-    /// [`Ties::Run`] suits coarse timestamps, which two events can share. It requires a key.
+    /// [`Ties::Run`] suits coarse timestamps, which two events can share. It requires a key. If the handler is deployed,
+    /// read [the guide](crate::guide::changing#let-ties-run) first.
     #[must_use]
     pub fn ties(mut self, ties: Ties) -> Self {
         self.ties = ties;

@@ -117,7 +117,9 @@ pub enum Error {
         source: sqlx::Error,
     },
     /// Two handlers in this program have the same consumer name, so each would skip the other's messages.
-    #[error("several handlers are named `{consumer}` ({handlers}); keep one, or give each its own `consumer = \"…\"`")]
+    #[error(
+        "several handlers are named `{consumer}` ({handlers}); keep one, or give each its own `consumer = \"…\"`, leaving this name to the one that is already deployed"
+    )]
     ConsumerCollision {
         /// The handler's consumer name.
         consumer: &'static str,
@@ -138,16 +140,14 @@ pub enum Error {
         consumer: &'static str,
     },
     /// The sequence number does not fit an `i64`.
-    #[error(
-        "`{consumer}` cannot order the message: its sequence number does not fit `i64`; use the number as the `key` instead"
-    )]
+    #[error("`{consumer}` cannot order the message: its sequence number does not fit `i64`")]
     NumberTooLarge {
         /// The handler's consumer name.
         consumer: &'static str,
     },
     /// The `number` of a `sequence` is `None`, or JSON of the wrong type.
     #[error(
-        "`{consumer}` cannot order the message: its sequence number is absent or invalid (expected an integer, or a time read with `JsonExt`)"
+        "`{consumer}` cannot order the message: its sequence number is absent or invalid (expected an integer, or a time read with `JsonExt`); if the handler is deployed, read `idempotent_runtime::guide::changing` first"
     )]
     InvalidNumber {
         /// The handler's consumer name.
@@ -181,7 +181,7 @@ pub enum Error {
         index: Option<usize>,
     },
     /// The message's number is below [`consecutive_from`](crate::Claim::consecutive_from), so it can never run.
-    #[error("`{consumer}` has `consecutive_from = {first}`, but the message{} has number {number}; check where the producer starts counting", at_index(*index))]
+    #[error("`{consumer}` has `consecutive_from = {first}`, but the message{} has number {number}; check where the producer starts counting; if the handler is deployed, read `idempotent_runtime::guide::operating` first", at_index(*index))]
     BelowFirstNumber {
         /// The handler's consumer name.
         consumer: &'static str,
@@ -214,8 +214,9 @@ fn describe_not_migrated(cause: &sqlx::Error) -> String {
         // The schema check has already worked out the problem and its remedy.
         sqlx::Error::Configuration(explanation) => explanation.to_string(),
         _ => format!(
-            "`processed_messages` or its positions table is missing or out of date; run \
-             `idempotent_runtime::migrate(&pool)` at startup, and on PostgreSQL check `search_path` ({cause})"
+            "`processed_messages` or its positions table is missing or out of date; on PostgreSQL, first check that \
+             `search_path` reaches any existing tables, because new ones would hide their claims; then run \
+             `idempotent_runtime::migrate(&pool)` at startup ({cause})"
         ),
     }
 }

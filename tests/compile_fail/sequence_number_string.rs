@@ -1,4 +1,4 @@
-//! A Kinesis sequence number does not fit `i64`, and belongs in the key.
+//! A Kinesis sequence number does not fit `i64`.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;

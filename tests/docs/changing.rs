@@ -3,6 +3,7 @@
 //! A program cannot have two versions of one handler, so a `Claim` stands in for the version that is not on the page.
 
 mod key_change;
+mod sequence;
 mod wrong_key;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -92,6 +93,7 @@ struct Recipes {
     delete_claims: String,
     move_back: String,
     convert_numbers: String,
+    delete_positions: String,
     convert_entities: String,
     extend_on_servers: String,
     extend_on_sqlite: String,
@@ -100,9 +102,26 @@ struct Recipes {
 
 impl Recipes {
     fn read() -> Self {
-        let [delete_claims, move_back, convert_numbers, convert_entities, extend_on_servers, extend_on_sqlite, reset] =
-            recipes("changing");
-        Self { delete_claims, move_back, convert_numbers, convert_entities, extend_on_servers, extend_on_sqlite, reset }
+        let [
+            delete_claims,
+            move_back,
+            convert_numbers,
+            delete_positions,
+            convert_entities,
+            extend_on_servers,
+            extend_on_sqlite,
+            reset,
+        ] = recipes("changing");
+        Self {
+            delete_claims,
+            move_back,
+            convert_numbers,
+            delete_positions,
+            convert_entities,
+            extend_on_servers,
+            extend_on_sqlite,
+            reset,
+        }
     }
 }
 
@@ -275,6 +294,9 @@ where
     run(&pool, claim("shop.fulfil", 1).sender("storefront").sequence("7", 8)).await.unwrap();
     execute(&pool, &recipes.delete_claims).await;
     execute(&pool, &recipes.move_back).await;
+
+    run(&pool, Claim::in_sequence("ledger.book", "7", UnixSeconds(2000)).unwrap()).await.unwrap();
+    execute(&pool, &recipes.delete_positions).await;
 
     execute(&pool, "CREATE TABLE accounts (id int)").await;
     execute(&pool, &recipes.reset).await;

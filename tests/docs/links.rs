@@ -1,4 +1,4 @@
-//! Checks the relative links, anchors and repository paths in every Markdown file.
+//! Checks the relative links, anchors and repository paths in every Markdown file, and the pages that the crates name.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,13 +9,13 @@ use crate::fixture::repository;
 
 const CRATES: [&str; 2] = ["idempotent-macros", "idempotent-runtime"];
 
-fn markdown_files(directory: &Path) -> Vec<PathBuf> {
+fn find_files(directory: &Path, extension: &str) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() && !path.ends_with("target") && !path.ends_with(".git") {
-            files.extend(markdown_files(&path));
-        } else if path.extension().is_some_and(|extension| extension == "md") {
+            files.extend(find_files(&path, extension));
+        } else if path.extension().is_some_and(|found| found == extension) {
             files.push(path);
         }
     }
@@ -101,7 +101,7 @@ fn links_that_differ_in_rustdoc(page: &str, definitions: &str) -> Vec<String> {
 
 #[test]
 fn every_relative_link_resolves() {
-    let files = markdown_files(repository());
+    let files = find_files(repository(), "md");
     assert!(files.contains(&repository().join("README.md")));
     let mut broken = Vec::new();
     for file in files {
@@ -124,7 +124,7 @@ fn links_between_guide_pages_lead_to_the_same_section_in_rustdoc() {
     let guide = repository().join("idempotent-runtime/src/guide");
     let definitions = fs::read_to_string(guide.join("links.txt")).unwrap();
     let mut differing = Vec::new();
-    for file in markdown_files(&guide) {
+    for file in find_files(&guide, "md") {
         let links = links_that_differ_in_rustdoc(&fs::read_to_string(&file).unwrap(), &definitions);
         differing.extend(links.iter().map(|link| format!("{}: {link}", file.display())));
     }
@@ -136,4 +136,22 @@ fn links_that_rustdoc_would_send_elsewhere_are_found() {
     let page = "[ok][a#b] [ok](#here) [x][a#c] [x][a#d] [x](a.md)\n\n[a#b]: a.md#b\n[a#c]: a.md#c\n[a#d]: a.md#d";
     let definitions = "[a#b]: crate::guide::a#b\n[a#c]: crate::guide::a";
     assert_eq!(links_that_differ_in_rustdoc(page, definitions), ["a.md#c", "a.md#d", "a.md"]);
+}
+
+/// rustdoc checks neither the text of a message nor the anchor of a link.
+#[test]
+fn every_page_and_section_that_the_crates_name_exists() {
+    let mut links = Vec::new();
+    for file in CRATES.iter().flat_map(|name| find_files(&repository().join(name), "rs")) {
+        for rest in fs::read_to_string(file).unwrap().split("guide::").skip(1) {
+            let name = rest.split(['`', ')', '"']).next().unwrap();
+            let (page, anchor) = name.split_once('#').unwrap_or((name, ""));
+            links.push(format!("guide/{page}.md#{anchor}"));
+        }
+    }
+    for page in ["changing", "operating", "tenants"] {
+        assert!(links.contains(&format!("guide/{page}.md#")), "no message names {page}");
+    }
+    links.retain(|link| !resolves(&repository().join("idempotent-runtime/src/guide.rs"), link));
+    assert!(links.is_empty(), "{links:#?}");
 }

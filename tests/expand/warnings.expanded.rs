@@ -12,7 +12,7 @@ async fn grant_credit(
         struct __Warning<A>(A);
         impl __Warning<::idempotent_runtime::__private::Yes> {
             #[deprecated(
-                note = "`sender` has the fixed text `account` instead of its value, so messages that differ only in `account` are duplicates of each other, and only the first runs. Write `{account}`, with one pair of braces and no `$`. To keep the code as it is, put `#[allow(deprecated)]` on the handler"
+                note = "`sender` has the fixed text `account` instead of its value, so messages that differ only in `account` are duplicates of each other, and only the first runs. Write `{account}`, with one pair of braces and no `$`. If the handler is deployed, read `idempotent_runtime::guide::changing` first. To keep the code as it is, put `#[allow(deprecated)]` on the handler"
             )]
             const fn parameter_without_braces(self) {}
         }
@@ -93,7 +93,7 @@ async fn grant_credit(
         struct __Warning<A>(A);
         impl __Warning<::idempotent_runtime::__private::Yes> {
             #[deprecated(
-                note = "`sender` has the fixed text `account` instead of its value, so messages that differ only in `account` are duplicates of each other, and only the first runs. Write `{account}`, with one pair of braces and no `$`. To keep the code as it is, put `#[allow(deprecated)]` on the handler"
+                note = "`sender` has the fixed text `account` instead of its value, so messages that differ only in `account` are duplicates of each other, and only the first runs. Write `{account}`, with one pair of braces and no `$`. If the handler is deployed, read `idempotent_runtime::guide::changing` first. To keep the code as it is, put `#[allow(deprecated)]` on the handler"
             )]
             const fn parameter_without_braces(self) {}
         }

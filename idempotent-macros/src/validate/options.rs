@@ -182,7 +182,8 @@ impl Values<'_> {
         if let Some(placeholder) = variables.find_map(|variable| find_placeholder(&consumer, variable)) {
             let message = format!(
                 "`consumer` is a fixed name, so `{placeholder}` would not be filled in; to process a message once for \
-                 each value, use `sender = {placeholder:?}`"
+                 each value, use `sender = {placeholder:?}`; if the handler is deployed, read \
+                 `idempotent_runtime::guide::changing` first"
             );
             self.errors.report(literal, message);
         } else if !(1..=128).contains(&consumer.len()) || !consumer.bytes().all(|byte| byte.is_ascii_graphic()) {

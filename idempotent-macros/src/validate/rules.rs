@@ -67,6 +67,10 @@ fn check_ties(arguments: &Arguments, errors: &mut Errors) {
     if arguments.has("consecutive_from") {
         errors.report(ties, r#"`ties = "run"` cannot be used with `consecutive_from`, which applies each number once"#);
     } else if !arguments.has("key") && !arguments.has_unknown {
-        errors.report(ties, r#"`ties = "run"` requires `key`, which tells a new message from a redelivery"#);
+        errors.report(
+            ties,
+            "`ties = \"run\"` requires `key`, which tells a new message from a redelivery; if the handler is deployed, \
+             read `idempotent_runtime::guide::changing` first",
+        );
     }
 }

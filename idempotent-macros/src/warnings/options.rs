@@ -50,7 +50,7 @@ fn parameter_without_braces<'a>(handler: &'a Handler, options: &Options) -> Vec<
             };
             let message = format!(
                 "`{option}` has the fixed text `{}` instead of its value, so {}. Write `{{{meant}}}`, with one pair of \
-                 braces and no `$`",
+                 braces and no `$`. If the handler is deployed, read `idempotent_runtime::guide::changing` first",
                 meant.trim_start_matches('_'),
                 shared(result, &meant),
             );
@@ -96,12 +96,15 @@ fn key_without_version(options: &Options) -> Option<Warning<'static>> {
     if !is_fixed_by_entity || is_among(&sequence.number, &[Some(key), sender]) {
         return None;
     }
-    let message = format!(
-        "`key` is the same for every message of an entity, so each version after the first is skipped as a duplicate. \
-         Use the message's own id, add the number as in `key = {:?}`, or remove `key`",
-        format!("{}:{{{}}}", key.source, sequence.number.source),
-    );
-    Some(Warning { rule: "key_without_version", span: key.span, message, condition: Condition::Always })
+    let message = "`key` is the same for every message of an entity, so each version after the first is skipped as a \
+                   duplicate. Use the message's own id, or remove `key`. If the handler is deployed, read \
+                   `idempotent_runtime::guide::changing` first";
+    Some(Warning {
+        rule: "key_without_version",
+        span: key.span,
+        message: message.to_owned(),
+        condition: Condition::Always,
+    })
 }
 
 /// `each = "id in ids"` beside `cents: Vec<i64>`: only `ids` loses the items that were already processed.

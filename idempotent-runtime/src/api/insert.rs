@@ -14,8 +14,10 @@ use crate::store::token::random_token;
 impl Claim {
     /// Inserts this claim in your own transaction, and returns `false` if it already exists.
     ///
-    /// Use it to record a message that was processed some other way, so that a handler will skip it. To process a
-    /// message, use [`join`](crate::join) instead, because this method does less:
+    /// Use it to record a message that was processed some other way, so that a handler will skip it. Give the claim
+    /// the handler's [`retention`](Self::retention). Otherwise it can be purged after seven days, and a redelivery then runs.
+    ///
+    /// To process a message, use [`join`](crate::join) instead, because this method does less:
     ///
     /// - It stores no replay value. A handler with `replay` answers a retry of the message with
     ///   [`Duplicate`](crate::Outcome::Duplicate), and has no response to return. To import saved responses, follow the

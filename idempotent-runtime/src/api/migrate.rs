@@ -45,13 +45,15 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 ///
 /// `migrate` logs a warning if a handler with a default name has no rows, while its package has rows under a name that no
 /// handler in the program uses. It reads the consumers of all positions, and of the 1,000 claims that expire first and
-/// last, so it can miss a rarely used handler. A test of the [`catalog`](crate::catalog()) catches every rename.
+/// last, so it can miss a rarely used handler. It notices only a renamed function, and never a renamed package. A snapshot
+/// test of the [`catalog`](crate::catalog()) catches both.
 ///
 /// # PostgreSQL schemas
 ///
 /// Like a delivery, `migrate` finds the tables through `search_path`. If they are not in the first schema of the path,
 /// it keeps using them, because new tables would hide their claims, and logs a warning. Tenants that share tables this
-/// way also share keys: give each its own tables with `migrate_in`, or make the tenant the `sender`.
+/// way also share keys: give each its own tables with `migrate_in`, or make the tenant the `sender`. If the handler is
+/// deployed, read [the guide](crate::guide::tenants#separate-the-tenants-of-a-deployed-handler) first.
 ///
 /// # Timeouts
 ///
@@ -91,7 +93,8 @@ pub async fn migrate<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
 /// }
 /// ```
 ///
-/// New tables start empty. If the tenant has used the tables of another schema, copy its rows before it resumes.
+/// New tables start empty. If the tenant has used the tables of another schema,
+/// [bring its rows along](crate::guide::tenants#separate-the-tenants-of-a-deployed-handler) before it resumes.
 ///
 /// # Errors
 ///
@@ -135,7 +138,8 @@ async fn try_migrate<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) -> sql
         tracing::warn!(
             "using the tables in schema {table_schema:?}, although the current schema is {current_schema:?}. If tenants \
              share these tables, one tenant's key makes another's message a duplicate: give each tenant its own tables \
-             with `migrate_in`, or make the tenant the `sender`"
+             with `migrate_in`, or make the tenant the `sender`. If the handler is deployed, read \
+             `idempotent_runtime::guide::tenants` first"
         );
     }
     for defect in tables.claims.defects.iter().chain(&tables.positions.defects) {

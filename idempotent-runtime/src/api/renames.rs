@@ -42,8 +42,9 @@ pub(super) async fn warn_about_renames<DB: Database>(pool: &Pool<DB>, schema: Op
         for old in unused.iter().filter(|name| name.starts_with(prefix)) {
             tracing::warn!(
                 "a sample of the tables has no rows of the handler {consumer:?}, but rows of {old:?}, which no handler in \
-                 this program uses. If that was its name, add `consumer = {old:?}` to its attribute, or \
-                 redelivered messages will run again"
+                 this program uses. If that was its name, redelivered messages will run again. Only if it has still \
+                 processed nothing under the new name, add `consumer = {old:?}` to its attribute. Otherwise follow \
+                 the runbook in `idempotent_runtime::guide::operating`"
             );
         }
     }

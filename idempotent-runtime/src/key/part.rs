@@ -17,6 +17,7 @@ use super::encoding::{FilledTemplate, Part, to_hex};
 /// | calendar dates (features `chrono`, `time`, `jiff`) | `2026-11-30` |
 /// | `serde_json::Value` (feature `json`) | a string without its quotes, or an integer |
 /// | tuples of two to four parts | the escaped parts, joined with `:` |
+/// | an enum that [derives the trait](#deriving) | the variant's name in `snake_case`, or its `#[key_part("…")]` |
 /// | references, smart pointers, `Option` | the text of the inner value |
 ///
 /// In a key, sender or entity, these values fail with [`Error::MissingKey`](crate::Error::MissingKey): `None`, blank
@@ -68,7 +69,8 @@ use super::encoding::{FilledTemplate, Part, to_hex};
     note = "for a type from another crate, call a method that returns its text or bytes: `{{id.to_string()}}` for a `Ulid`, `{{url.as_str()}}` for a `Url`, `{{header.to_str().ok()}}` for a `HeaderValue`",
     note = "for `serde_json::Value`, enable the `json` feature and index it, as in `r#\"{{event[\"id\"]}}\"#`",
     note = "for `Uuid` or a calendar date, enable the `uuid`, `chrono`, `time` or `jiff` feature",
-    note = "floats and timestamps are not supported, because their precision can change between deliveries"
+    note = "floats and timestamps are not supported, because their precision can change between deliveries",
+    note = "if the handler is deployed, read `idempotent_runtime::guide::changing` first"
 )]
 pub trait KeyPart {
     /// Returns the value's text, or `None` if it is absent.
@@ -96,8 +98,7 @@ pub trait KeyPart {
     message = "`{Self}` cannot be part of a fingerprint",
     label = "does not implement `KeyPart`",
     note = "list the fields that must not change when a request is retried, as in `{{request.account}}/{{request.cents}}`",
-    note = "to cover the whole request, use its body as bytes, as a string or as a `serde_json::Value` (feature `json`)",
-    note = "for a `Serialize` type, add a method such as `fn to_json(&self) -> serde_json::Value {{ serde_json::json!(self) }}`, and call it: `{{request.to_json()}}` (feature `json`)",
+    note = "to cover the whole request, use its path and its body, as in `{{path_and_query}}:{{body}}`; the body can be bytes, a string or a `serde_json::Value` (feature `json`)",
     note = "for a type from another crate, call a method that returns its text or bytes, such as `{{id.to_string()}}`, `{{url.as_str()}}` or `{{header.as_bytes()}}`",
     note = "convert a float or a timestamp to an integer, as in `{{request.rate.to_bits()}}`",
     note = "for `Uuid` or a calendar date, enable the `uuid`, `chrono`, `time` or `jiff` feature"

@@ -17,7 +17,8 @@ pub(super) fn validate(claim: &Claim) -> sqlx::Result<()> {
     if let Some(first) = claim.consecutive_from {
         let (&Some(Position { number, is_timestamp: false, .. }), Ties::Skip) = (&claim.position, ties) else {
             let problem = "`consecutive_from` requires a `sequence` with an integer number, not a timestamp, and \
-                           cannot be combined with `ties = \"run\"`";
+                           cannot be combined with `ties = \"run\"`; if the handler is deployed, read \
+                           `idempotent_runtime::guide::changing` first";
             return Err(sqlx::Error::InvalidArgument(problem.to_owned()));
         };
         if number < first {

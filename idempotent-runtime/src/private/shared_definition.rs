@@ -54,7 +54,8 @@ pub fn check_types(types: Types<'_>, claim: Claim) -> Claim {
             second_type,
             "one handler serves two types, which share their claims: a message for one is skipped as a duplicate if \
              the other has used its key. Give each type its own `sender`, as in `sender = \"{{event.kind()}}\"` or \
-             `sender = \"{{self.name()}}\"`"
+             `sender = \"{{self.name()}}\"`. If the handler is deployed, read `idempotent_runtime::guide::changing` \
+             first"
         );
     }
     claim

@@ -21,7 +21,7 @@ pub enum NumberKind {
     label = "expected an integer that fits `i64`, or a timestamp",
     note = "use the message's version, offset or timestamp, as in `number = \"order.version\"`",
     note = "for text that holds an integer, add a method such as `fn number(&self) -> Option<i64> {{ self.version.parse().ok() }}`, and call it: `number = \"order.number()\"`",
-    note = "Kinesis and DynamoDB Streams sequence numbers and Redis stream ids do not fit `i64`: use them as the key instead of `sequence`, as in `key = \"{{record.sequence_number}}\"`",
+    note = "Kinesis and DynamoDB Streams sequence numbers and Redis stream ids do not fit `i64`",
     note = "for timestamps from other crates or `serde_json::Value`, enable the `chrono`, `time`, `jiff` or `json` feature"
 )]
 pub trait Number {
@@ -38,7 +38,8 @@ pub trait Number {
 #[diagnostic::on_unimplemented(
     message = "`consecutive_from` requires an integer `number`, not `{Self}`",
     label = "expected a version that goes up by one with each message",
-    note = "a timestamp cannot show that a message is missing: use a version, or remove `consecutive_from`"
+    note = "a timestamp cannot show that a message is missing: use a version, or remove `consecutive_from`",
+    note = "if the handler is deployed, read `idempotent_runtime::guide::changing` first"
 )]
 pub trait Countable {}
 

@@ -18,7 +18,8 @@ pub enum EventTime {
     message = "`{Self}` does not implement `Timestamp`",
     label = "expected a timestamp or an `Option` of one",
     note = "an integer has no unit: declare the field as `idempotent_runtime::UnixSeconds` or `UnixMillis`",
-    note = "`SystemTime` also works, as do `chrono::DateTime`, `time::OffsetDateTime`, `jiff::Timestamp` and `serde_json::Value` with the `chrono`, `time`, `jiff` and `json` features"
+    note = "`SystemTime` also works, as do `chrono::DateTime`, `time::OffsetDateTime`, `jiff::Timestamp` and `serde_json::Value` with the `chrono`, `time`, `jiff` and `json` features",
+    note = "if the handler is deployed, read `idempotent_runtime::guide::changing` first"
 )]
 pub trait OccurredAt {
     /// Reads the value as an event time.

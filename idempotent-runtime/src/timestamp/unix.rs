@@ -9,11 +9,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// `number` of a `sequence`.
 ///
 /// Integers do not implement it because their unit is unknown. Declare such a field as [`UnixSeconds`] or
-/// [`UnixMillis`].
+/// [`UnixMillis`]. If the handler is deployed, read [the guide](crate::guide::changing#change-the-type-of-a-number) first.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` does not implement `Timestamp`",
     label = "expected a timestamp",
-    note = "an integer has no unit: use `idempotent_runtime::UnixSeconds` or `UnixMillis`"
+    note = "an integer has no unit: use `idempotent_runtime::UnixSeconds` or `UnixMillis`",
+    note = "if the handler is deployed, read `idempotent_runtime::guide::changing` first"
 )]
 pub trait Timestamp {
     /// Returns the microseconds since 1970-01-01 00:00 UTC. Earlier times are negative.

@@ -38,7 +38,7 @@ use crate::telemetry;
 ///
 /// ```
 /// # async fn example(pool: sqlx::SqlitePool, events: Vec<(String, i64)>) -> sqlx::Result<()> {
-/// use idempotent_runtime::{Claim, deliver_batch};
+/// use idempotent_runtime::{Claim, Disposition, deliver_batch};
 ///
 /// let claims = events.iter().map(|(id, _)| Claim::new("billing.grant-credit", id));
 /// let results = deliver_batch(&pool, claims, async |tx, index| {
@@ -46,7 +46,15 @@ use crate::telemetry;
 ///     sqlx::query("INSERT INTO credits (cents) VALUES (?)").bind(cents).execute(&mut **tx).await
 /// })
 /// .await?;
-/// assert_eq!(results.len(), events.len());
+///
+/// // `?` handles only a failure of the whole call. Each message has a result of its own.
+/// for ((id, _), result) in events.iter().zip(results) {
+///     match result.map_err(|error| Disposition::of(&error)) {
+///         Ok(_) => println!("acknowledge {id}"),
+///         Err(Disposition::Retry) => println!("redeliver {id} after a backoff"),
+///         Err(Disposition::DeadLetter) => println!("dead-letter {id}"),
+///     }
+/// }
 /// # Ok(())
 /// # }
 /// ```
@@ -55,7 +63,8 @@ use crate::telemetry;
 ///
 /// An inner `Err` belongs to one message: it is an `Err` from `claims`, or an error that [`deliver`](crate::deliver)
 /// would return. With a [`sequence`](Claim::sequence), the later messages of its entity do not run, and get
-/// [`PredecessorFailed`](crate::Error::PredecessorFailed).
+/// [`PredecessorFailed`](crate::Error::PredecessorFailed). The guide lists
+/// [the exceptions](crate::guide::batches#batches-with-a-sequence), such as `consecutive_from`.
 ///
 /// The outer `Err` means that the database failed. Deliver all messages again; those that had committed are skipped.
 ///

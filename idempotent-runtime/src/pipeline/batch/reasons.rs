@@ -4,12 +4,12 @@ use crate::store::batch::Reason;
 
 pub(super) const CONTENTION: Reason = Reason {
     cause: "shared transactions keep waiting for locks or conflicting, or their bodies take longer than 100 ms",
-    remedy: "give each worker its own rows, and move slow work out of the body",
+    remedy: "give each worker its own rows, and enqueue a job in the transaction for slow work",
 };
 
 pub(super) const SLOW_BODY: Reason = Reason {
     cause: "a body was cancelled after 2 seconds in a shared transaction, where it may have waited for the batch's own locks",
-    remedy: "call other services after the commit, or deliver these messages singly",
+    remedy: "enqueue a job in the transaction to call other services, or deliver these messages singly",
 };
 
 pub(super) const SUBTRANSACTIONS: Reason = Reason {

@@ -141,7 +141,12 @@ impl TableReport {
     pub(crate) fn require_current(&self) -> sqlx::Result<()> {
         let problem = match &self.state {
             TableState::Current => return Ok(()),
-            TableState::Missing => "does not exist: call `idempotent_runtime::migrate` at startup".to_owned(),
+            TableState::Missing => {
+                "does not exist: on PostgreSQL, first check that `search_path` reaches any existing \
+                                    tables, because new ones would hide their claims; then call \
+                                    `idempotent_runtime::migrate` at startup"
+                    .to_owned()
+            }
             TableState::Format1 => "has an older format: call `idempotent_runtime::migrate` to upgrade it".to_owned(),
             TableState::Foreign { reason } => format!(
                 "does not belong to idempotent-runtime ({reason}), and was left untouched. If it does hold this \

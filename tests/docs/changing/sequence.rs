@@ -1,0 +1,77 @@
+//! The steps for replacing a timestamp with a version, and for letting ties run.
+
+use idempotent_runtime::{Claim, Outcome, Template, Ties, UnixSeconds};
+
+use super::{PROCESSED, Recipes, run};
+use crate::fixture::{Fixture, page};
+use crate::markdown::code_blocks;
+use crate::moving::imports;
+
+fn second(number: i64) -> UnixSeconds {
+    UnixSeconds(1_800_000_000 + number)
+}
+
+#[track_caller]
+fn assert_row(edit: &str, anchor: &str) {
+    let page = page("changing");
+    let row = page.lines().find(|line| line.starts_with(&format!("| {edit}"))).expect(edit);
+    assert!(row.contains("| **No** |") && row.contains(anchor), "{row}");
+}
+
+#[tokio::test]
+async fn versions_are_stale_until_the_timestamp_positions_are_replaced() {
+    assert_row("Change `number` from a timestamp to a version", "#replace-a-timestamp-with-a-version");
+    let db = Fixture::new().await;
+    db.execute("CREATE TABLE ledgers (id, version) AS VALUES (7, 3), (8, 1)").await;
+    let ledgers = [(7, 3), (8, 1)];
+    let new_handler = async |ledger: i64, version: i64| {
+        run(&db.app, Claim::in_sequence("ledger.book", ledger, version).unwrap().consecutive_from(1)).await.unwrap()
+    };
+    for (ledger, applied) in ledgers {
+        for consumer in ["ledger.book", "other"] {
+            run(&db.app, Claim::in_sequence(consumer, ledger, second(applied)).unwrap()).await.unwrap();
+        }
+        assert_eq!(new_handler(ledger, applied + 1).await, Outcome::Stale);
+    }
+
+    db.execute(&Recipes::read().delete_positions).await;
+    let runbook = page("operating");
+    db.execute(code_blocks(runbook.split_once("## Existing entities need positions").unwrap().1, "sql")[0]).await;
+
+    for (ledger, applied) in ledgers {
+        for version in 1..=6 {
+            assert_eq!(new_handler(ledger, version).await.is_processed(), version > applied);
+            assert_eq!(new_handler(ledger, version).await, Outcome::Stale);
+        }
+    }
+    assert_eq!(db.count("processed_messages_positions WHERE consumer = 'other'").await, 2);
+}
+
+#[tokio::test]
+async fn with_ties_the_latest_message_runs_again_unless_its_key_is_imported() {
+    assert_row(r#"Add `ties = "run"`"#, "#let-ties-run");
+    let db = Fixture::new().await;
+    for entity in ["imported", "forgotten"] {
+        for time in [1, 2] {
+            let claim = Claim::in_sequence("shop.fulfil", entity, second(time)).unwrap().sender("storefront");
+            assert_eq!(run(&db.app, claim).await.unwrap(), PROCESSED);
+        }
+    }
+
+    db.execute("INSERT INTO processed_orders VALUES ('imported-latest')").await;
+    imports::ids(&db.app).await;
+
+    for (entity, event, time, expected) in [
+        ("forgotten", "latest", 2, PROCESSED),
+        ("imported", "first", 1, Outcome::Stale),
+        ("imported", "latest", 2, Outcome::Duplicate),
+        ("imported", "tie", 2, PROCESSED),
+        ("imported", "tie", 2, Outcome::Duplicate),
+        ("imported", "next", 3, PROCESSED),
+    ] {
+        let id = format!("{entity}-{event}");
+        let claim = Claim::new("shop.fulfil", Template::new("order-{id}", &[&id]).unwrap()).unwrap();
+        let claim = claim.sender("storefront").sequence(entity, second(time)).ties(Ties::Run);
+        assert_eq!(run(&db.app, claim).await.unwrap(), expected, "{id}");
+    }
+}

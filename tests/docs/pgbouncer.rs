@@ -1,35 +1,66 @@
-//! The advice for running behind PgBouncer without sqlx's statement cache.
-#![expect(dead_code, reason = "`runbook::erase` tests the rest of the page")]
+//! The advice on PgBouncer's modes and sqlx's statement cache.
 
-use idempotent_runtime::idempotent;
+use idempotent_runtime::{Claim, deliver};
 use servers::Server;
-use sqlx::PgTransaction;
+use sqlx::postgres::PgConnectOptions;
+use sqlx::{Connection as _, Executor as _, PgConnection, PgPool, SqlStr};
 
 use crate::fixture::Fixture;
 
-include_page!("operating");
+const INSERT: &str = "INSERT INTO payments (cents) VALUES ($1)";
 
-#[idempotent(key = "{id}")]
-async fn select_enum(tx: &mut PgTransaction<'_>, id: u32, persistent: bool) -> sqlx::Result<()> {
-    let query = sqlx::query("SELECT 'paid'::order_status, ARRAY['open'::order_status]");
-    query.persistent(persistent).fetch_one(&mut **tx).await.map(drop)
+fn options(bouncer: &Server, cache_capacity: usize) -> PgConnectOptions {
+    bouncer.url().parse::<PgConnectOptions>().unwrap().statement_cache_capacity(cache_capacity)
+}
+
+/// In transaction mode, this leaves an unnamed statement on both server connections, which PgBouncer uses in turn.
+async fn run_another_client(bouncer: &Server) {
+    let mut first = PgConnection::connect_with(&options(bouncer, 0)).await.unwrap();
+    let mut second = PgConnection::connect_with(&options(bouncer, 0)).await.unwrap();
+    for tx in [first.begin().await.unwrap(), second.begin().await.unwrap()] {
+        tx.commit().await.unwrap();
+    }
+    for _ in 0..2 {
+        first.prepare(SqlStr::from_static("DELETE FROM accounts WHERE id = $1")).await.unwrap();
+    }
 }
 
 #[tokio::test]
-async fn both_remedies_let_a_new_connection_select_an_enum() {
+async fn an_uncached_query_outside_a_transaction_executes_another_clients_statement() {
+    for (cache_capacity, is_persistent) in [(0, true), (100, false)] {
+        let db = Fixture::new().await;
+        db.execute("INSERT INTO accounts VALUES (7, 0)").await;
+        let bouncer = Server::pgbouncer(&db.database).await;
+        let mut connection = PgConnection::connect_with(&options(&bouncer, cache_capacity)).await.unwrap();
+        run_another_client(&bouncer).await;
+
+        sqlx::query(INSERT).bind(7_i64).persistent(is_persistent).execute(&mut connection).await.unwrap();
+        let rows = (db.count("payments").await, db.count("accounts").await);
+        assert_eq!(rows, (0, 0), "sqlx is fixed: update the guide");
+    }
+}
+
+#[tokio::test]
+async fn deliveries_take_effect_once_even_without_the_cache() {
     let db = Fixture::new().await;
-    db.execute("CREATE TYPE order_status AS ENUM ('open', 'paid')").await;
     let bouncer = Server::pgbouncer(&db.database).await;
-    let uncached = bouncer.url().parse::<PgConnectOptions>().unwrap().statement_cache_capacity(0);
+    let pool = PgPool::connect_lazy_with(options(&bouncer, 0));
+    for id in (0..20_i64).chain(0..20) {
+        run_another_client(&bouncer).await;
+        let claim = Claim::new("shop", id).unwrap();
+        deliver(&pool, &claim, async |tx| sqlx::query(INSERT).bind(id).execute(&mut **tx).await).await.unwrap();
+    }
+    assert_eq!((db.count("payments").await, db.count("processed_messages").await), (20, 20));
+}
 
-    let pool = PgPool::connect_lazy_with(uncached.clone());
-    let error = select_enum(&pool, 0, true).await.expect_err("sqlx is fixed: remove the advice from the guide");
-    assert!(error.to_string().contains("unnamed prepared statement does not exist"), "{error}");
-
-    let pool = PgPool::connect_lazy_with(uncached);
-    assert!(select_enum(&pool, 0, false).await.unwrap().is_processed());
-
-    let pool = connect(bouncer.url()).await.unwrap();
-    futures_util::future::try_join_all((1..40).map(|id| select_enum(&pool, id, true))).await.unwrap();
-    assert_eq!(db.count("processed_messages").await, 40);
+#[tokio::test]
+async fn in_session_mode_every_query_executes_its_own_statement() {
+    let db = Fixture::new().await;
+    let bouncer = Server::pgbouncer_in_session_mode(&db.database).await;
+    for id in 0..20_i64 {
+        let mut connection = PgConnection::connect(bouncer.url()).await.unwrap();
+        run_another_client(&bouncer).await;
+        sqlx::query(INSERT).bind(id).execute(&mut connection).await.unwrap();
+    }
+    assert_eq!(db.count("payments").await, 20);
 }

@@ -99,6 +99,11 @@ impl Server {
         Self::start_with(&PGBOUNCER, url, &format!("default_pool_size = {connections}")).await
     }
 
+    /// Starts PgBouncer in session mode. Its URL leaves sqlx's statement cache on.
+    pub async fn pgbouncer_in_session_mode(database: &Database) -> Self {
+        Self::start_with(&PGBOUNCER, Url::parse(database.direct_url()).expect("a URL"), "pool_mode = session").await
+    }
+
     async fn find_or_start(variable: &str, program: &Program) -> Self {
         match env::var(variable) {
             Ok(url) => Self { url: Url::parse(&url).expect(variable), process: None },

@@ -16,18 +16,13 @@ fn customers() -> Vec<String> {
 
 /// Compiles the page's code for one database, by giving that database's types the names of PostgreSQL's.
 macro_rules! on_database {
-    ($name:ident, $pool:ident, $options:ident, $connect_options:ident, $parameter:literal) => {
-        #[expect(dead_code, reason = "the page also has the recipe for PgBouncer")]
+    ($name:ident, $pool:ident, $parameter:literal) => {
         pub(super) mod $name {
             use idempotent_runtime::{Error, Outcome, Template, deliver, replay, replay_batch};
-            use sqlx::AssertSqlSafe;
+            use sqlx::{AssertSqlSafe, Executor as _};
 
             mod sqlx {
                 pub(super) use ::sqlx::{$pool as PgPool, *};
-
-                pub(super) mod postgres {
-                    pub(crate) use ::sqlx::$name::{$connect_options as PgConnectOptions, $options as PgPoolOptions};
-                }
             }
 
             include_page!("operating");
@@ -87,6 +82,6 @@ macro_rules! on_database {
     };
 }
 
-on_database!(postgres, PgPool, PgPoolOptions, PgConnectOptions, "$1");
-on_database!(mysql, MySqlPool, MySqlPoolOptions, MySqlConnectOptions, "?");
-on_database!(sqlite, SqlitePool, SqlitePoolOptions, SqliteConnectOptions, "?");
+on_database!(postgres, PgPool, "$1");
+on_database!(mysql, MySqlPool, "?");
+on_database!(sqlite, SqlitePool, "?");

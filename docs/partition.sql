@@ -2,14 +2,18 @@
 -- Read "Partitions" in idempotent-runtime/src/guide/scale.md first.
 -- At a stricter level, the copy could miss a claim that commits while this waits for the table.
 BEGIN ISOLATION LEVEL READ COMMITTED;
-ALTER TABLE processed_messages RENAME TO unpartitioned;
-CREATE TABLE processed_messages (LIKE unpartitioned INCLUDING DEFAULTS)
-    PARTITION BY HASH (consumer, sender, key);
+-- All the work is one statement, so an error undoes all of it, even if the client carries on after errors.
 DO $$
 DECLARE
     acl record;
     pub record;
 BEGIN
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        RAISE 'this script needs READ COMMITTED: run it outside any other transaction';
+    END IF;
+    ALTER TABLE processed_messages RENAME TO unpartitioned;
+    CREATE TABLE processed_messages (LIKE unpartitioned INCLUDING DEFAULTS)
+        PARTITION BY HASH (consumer, sender, key);
     IF to_regclass(format('%I.unpartitioned', current_schema())) IS NULL THEN
         RAISE 'put the schema of processed_messages first in search_path';
     END IF;
@@ -53,8 +57,8 @@ BEGIN
             CASE acl.grantee WHEN 0 THEN 'PUBLIC' ELSE acl.grantee::regrole::text END,
             CASE WHEN acl.is_grantable THEN 'WITH GRANT OPTION' END);
     END LOOP;
+    DROP TABLE unpartitioned;
+    ALTER TABLE processed_messages ADD PRIMARY KEY (key, consumer, sender);
+    CREATE INDEX processed_messages_expires_at ON processed_messages (expires_at);
 END $$;
-DROP TABLE unpartitioned;
-ALTER TABLE processed_messages ADD PRIMARY KEY (key, consumer, sender);
-CREATE INDEX processed_messages_expires_at ON processed_messages (expires_at);
 COMMIT;

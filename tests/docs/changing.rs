@@ -299,7 +299,8 @@ where
     execute(&pool, &recipes.delete_positions).await;
 
     execute(&pool, "CREATE TABLE accounts (id int)").await;
-    execute(&pool, &recipes.reset).await;
+    let deletes: String = recipes.reset.lines().filter(|line| line.contains("DELETE")).collect();
+    execute(&pool, &format!("BEGIN; {deletes} COMMIT")).await;
     let expected = "\
         claim consumer=billing.refunds key=due\n\
         claim consumer=other key=1\n\
@@ -343,6 +344,13 @@ async fn a_reset_rebuilds_one_projection_and_leaves_other_consumers_alone() {
     read_stream(1).await;
     read_stream(100).await;
     assert_eq!(db.count("accounts WHERE cents = 3").await, 1);
+
+    // A reset that cannot empty the projection must keep the claims too.
+    db.execute("CREATE TABLE cards (account bigint REFERENCES accounts); INSERT INTO cards VALUES (1)").await;
+    assert!(servers::psql(db.database.url(), &reset).contains("violates foreign key"));
+    read_stream(100).await;
+    assert_eq!(db.count("accounts WHERE cents = 3").await, 1);
+    db.execute("DROP TABLE cards").await;
 
     sqlx::raw_sql(sqlx::AssertSqlSafe(reset)).execute(&db.app).await.unwrap();
     read_stream(100).await;

@@ -1,7 +1,7 @@
 //! The partition script, which the scaling page describes.
 
 use idempotent_runtime::{Claim, Outcome, migrate, purge, replay};
-use servers::{Server, Subscription, eventually};
+use servers::{Server, Subscription, eventually, psql};
 use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 
 use crate::fixture::Fixture;
@@ -42,6 +42,28 @@ async fn partitioning_keeps_claims_and_grants() {
     db.execute("UPDATE processed_messages SET expires_at = '2020-01-01' WHERE key::int < 10").await;
     assert_eq!(purge(&db.app).await.unwrap(), 10);
     assert_eq!(db.count("processed_messages").await, 41);
+}
+
+#[tokio::test]
+async fn a_refused_or_repeated_run_keeps_the_claims_although_psql_carries_on() {
+    let db = Fixture::new().await;
+    for id in 0..100 {
+        deliver(&db.app, id).await;
+    }
+    for (preamble, error, partitions) in [
+        ("CREATE SCHEMA tenant; SET search_path = tenant, public;", Some("first in search_path"), 0),
+        ("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1;", Some("needs READ COMMITTED"), 0),
+        ("CREATE VIEW claims AS TABLE processed_messages;", Some("other objects depend on it"), 0),
+        ("DROP VIEW claims; SET default_transaction_isolation = serializable;", None, 16),
+        ("", Some("already exists"), 16),
+    ] {
+        let errors = psql(db.database.url(), &format!("{preamble}\n{PARTITION}"));
+        assert!(error.map_or(errors.is_empty(), |error| errors.contains(error)), "{preamble} {errors}");
+        assert_eq!(db.count("pg_partition_tree('processed_messages') WHERE isleaf").await, partitions);
+        for id in 0..100 {
+            assert_eq!(deliver(&db.app, id).await, Outcome::Replayed(id), "{preamble}");
+        }
+    }
 }
 
 #[tokio::test]

@@ -1,7 +1,6 @@
 //! A topic that is deleted and created again, so that new records reuse the old offsets.
 
-use servers::Service;
-use sqlx::{AssertSqlSafe, Connection as _, PgConnection};
+use servers::{Service, psql};
 
 use crate::ledger::ENTRIES;
 use crate::setup::{DEAD_LETTERS, Setup};
@@ -18,13 +17,11 @@ enum State {
     Waiting,
 }
 
-/// Runs the statements that the consumer printed last.
-async fn repair(setup: &Setup, consumer: &Service) -> sqlx::Result<()> {
+/// Runs the repair that the consumer printed last, and returns its errors.
+fn repair(setup: &Setup, consumer: &Service) -> String {
     let log = consumer.log();
-    let statements = &log[log.rfind("BEGIN;").unwrap()..log.rfind("COMMIT;").unwrap() + "COMMIT;".len()];
-    let mut connection = PgConnection::connect(setup.database.server.url()).await?;
-    sqlx::raw_sql(AssertSqlSafe(statements)).execute(&mut connection).await?;
-    connection.close().await
+    let rest = log.rsplit_once("from its beginning:\n").unwrap().1;
+    psql(setup.database.server.url(), rest.split_inclusive("END $$;").next().unwrap())
 }
 
 /// Fills partition 0 with `length` records, of which the first is malformed. Returns the amounts of the others.
@@ -68,7 +65,7 @@ async fn check_recreation(state: State) {
         assert_eq!(consumer.count(REPORT), reports + 1);
         assert_eq!(setup.database.number(ENTRIES).await, entries);
 
-        repair(&setup, &consumer).await.unwrap();
+        assert_eq!(repair(&setup, &consumer), "");
         consumer.start();
         setup.wait_for_position(0, (length - 1).try_into().unwrap()).await;
         setup.wait_for_position(generation, 0).await;
@@ -120,13 +117,17 @@ async fn a_restart_does_not_replace_the_repair_and_the_repair_runs_only_once() {
     assert!(!consumer.wait().await.success());
     assert_eq!(consumer.count(REPORT), 2);
 
-    repair(&setup, &consumer).await.unwrap();
+    assert_eq!(repair(&setup, &consumer), "");
     consumer.start();
     setup.wait_for_position(0, 2).await;
     assert_eq!(setup.amounts(0).await, [1, 101, 102]);
 
-    repair(&setup, &consumer).await.unwrap_err();
-    setup.wait_for_position(0, 2).await;
+    consumer.terminate().await;
+    assert!(repair(&setup, &consumer).contains("already exists"));
+    consumer.start();
+    setup.publish_amounts(0, [103]).await;
+    setup.wait_for_position(0, 3).await;
+    assert_eq!(setup.amounts(0).await, [1, 101, 102, 103]);
     let log = consumer.log();
     let archive = log.split_whitespace().find(|word| word.starts_with("\"dead_letters_")).unwrap();
     assert_eq!(

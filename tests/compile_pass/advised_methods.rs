@@ -1,4 +1,4 @@
-//! The methods that the compiler's errors advise, as they are written there.
+//! The methods that the compiler's errors of any release advise, as they are written there.
 
 use idempotent_runtime::{Error, idempotent};
 use sqlx::SqliteTransaction;

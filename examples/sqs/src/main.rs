@@ -7,6 +7,9 @@
 //! The queue's redrive policy sets the attempt limit and the dead-letter queue. If it has none, the limit is
 //! `MAX_ATTEMPTS`, and dead letters go to the `sqs_dead_letters` table. So does a dead letter that would look like a
 //! duplicate when it is received again. `RETRY_DELAY_MS` sets the first delay.
+//!
+//! A `key` keeps no order: if message 2 of a batch fails, this consumer applies 1, 3, 2. On a FIFO queue, deliver the
+//! messages singly instead, and after a failure hand back the rest of that message group.
 
 mod client;
 mod consumer;

@@ -41,7 +41,7 @@ pub(super) fn batch_function(handler: &Ident, options: &Options, batch: &Batch) 
         let held_back =
             format!("Later messages of the same entity do not run, and get {}", link("Error::PredecessorFailed"));
         let successors = if sequence.consecutive_from.is_some() {
-            format!("A message whose preceding number has not been applied gets {}", link("Error::SequenceGap"))
+            format!("A message that would skip a number of its entity gets {}", link("Error::SequenceGap"))
         } else if options.fingerprint.is_some() {
             format!("{held_back}, unless the error is {}", link("Error::FingerprintMismatch"))
         } else {

@@ -97,7 +97,7 @@ fn key_without_version(options: &Options) -> Option<Warning<'static>> {
         return None;
     }
     let message = "`key` is the same for every message of an entity, so each version after the first is skipped as a \
-                   duplicate. Use the message's own id, or remove `key`. If the handler is deployed, read \
+                   duplicate. Use the message's own id as the key. If the handler is deployed, read \
                    `idempotent_runtime::guide::changing` first";
     Some(Warning {
         rule: "key_without_version",

@@ -142,9 +142,8 @@ impl TableReport {
         let problem = match &self.state {
             TableState::Current => return Ok(()),
             TableState::Missing => {
-                "does not exist: on PostgreSQL, first check that `search_path` reaches any existing \
-                                    tables, because new ones would hide their claims; then call \
-                                    `idempotent_runtime::migrate` at startup"
+                "does not exist: on PostgreSQL, first check that `search_path` reaches any existing tables, because \
+                 new ones would hide their claims; then call `idempotent_runtime::migrate` at startup"
                     .to_owned()
             }
             TableState::Format1 => "has an older format: call `idempotent_runtime::migrate` to upgrade it".to_owned(),

@@ -215,8 +215,8 @@ fn describe_not_migrated(cause: &sqlx::Error) -> String {
         sqlx::Error::Configuration(explanation) => explanation.to_string(),
         _ => format!(
             "`processed_messages` or its positions table is missing or out of date; on PostgreSQL, first check that \
-             `search_path` reaches any existing tables, because new ones would hide their claims; then run \
-             `idempotent_runtime::migrate(&pool)` at startup ({cause})"
+             `search_path` reaches any existing tables, because new ones would hide their claims. To create or \
+             upgrade the tables, run `idempotent_runtime::migrate(&pool)` at startup ({cause})"
         ),
     }
 }

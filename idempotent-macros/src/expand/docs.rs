@@ -159,7 +159,10 @@ fn describe_checks(options: &Options) -> Vec<String> {
         ));
     }
     if options.replay.is_some() {
-        items.push(format!("- **Replay**: a duplicate gets the stored return value as {}.", link("Outcome::Replayed")));
+        items.push(format!(
+            "- **Replay**: a duplicate gets the stored return value, if there is a readable one, as {}.",
+            link("Outcome::Replayed")
+        ));
     }
     items
 }
@@ -169,7 +172,7 @@ fn describe_sequence(sequence: &Sequence, options: &Options) -> String {
     let entity = code(&sequence.entity.source);
     let number = code(&sequence.number.source);
     if let Some(first) = sequence.consecutive_from {
-        let known_key = if options.key.is_some() { " A known key uses up its number without running." } else { "" };
+        let known_key = if options.key.is_some() { " A duplicate uses up its number without running." } else { "" };
         return format!(
             "- **Sequence** {entity}: every {number} runs once and in order (`consecutive_from = {first}`). A message \
              that arrives early fails with {} and must be redelivered. A number that was already applied is skipped, \
@@ -182,7 +185,8 @@ fn describe_sequence(sequence: &Sequence, options: &Options) -> String {
         Ties::Skip => "greater than",
         Ties::Run => "greater than or equal to (`ties = \"run\"`)",
     };
-    let duplicate = link(if options.replay.is_some() { "Outcome::Replayed" } else { "Outcome::Duplicate" });
+    // With `replay`, a duplicate has two possible outcomes.
+    let duplicate = if options.replay.is_some() { "a duplicate".to_owned() } else { link("Outcome::Duplicate") };
     let known_key = if options.key.is_some() { format!(", or {duplicate} if its key is known") } else { String::new() };
     format!(
         "- **Sequence** {entity}: a message runs only if its {number} is {comparison} the last one applied. Otherwise \

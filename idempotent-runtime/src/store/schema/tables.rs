@@ -143,7 +143,7 @@ impl TableReport {
             TableState::Current => return Ok(()),
             TableState::Missing => {
                 "does not exist: on PostgreSQL, first check that `search_path` reaches any existing tables, because \
-                 new ones would hide their claims; then call `idempotent_runtime::migrate` at startup"
+                 new ones would hide their claims. To create it, call `idempotent_runtime::migrate` at startup"
                     .to_owned()
             }
             TableState::Format1 => "has an older format: call `idempotent_runtime::migrate` to upgrade it".to_owned(),

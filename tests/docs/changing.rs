@@ -14,7 +14,7 @@ use idempotent_runtime::{
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Executor, Pool};
 
-use crate::fixture::{Fixture, page, recipes};
+use crate::fixture::{Fixture, app_url, page, recipes};
 
 include_page!("changing");
 
@@ -352,7 +352,7 @@ async fn a_reset_rebuilds_one_projection_and_leaves_other_consumers_alone() {
     assert_eq!(db.count("accounts WHERE cents = 3").await, 1);
     db.execute("DROP TABLE cards").await;
 
-    sqlx::raw_sql(sqlx::AssertSqlSafe(reset)).execute(&db.app).await.unwrap();
+    assert_eq!(servers::psql(&app_url(db.database.url()), &format!("\\set AUTOCOMMIT off\n{reset}")), "");
     read_stream(100).await;
     assert_eq!(db.count("accounts WHERE cents = 300").await, 1);
     assert_eq!(db.count("processed_messages WHERE consumer = 'reports.other'").await, 1);

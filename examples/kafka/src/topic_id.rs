@@ -58,19 +58,21 @@ async fn store_if_first(pool: &PgPool, id: &str) -> sqlx::Result<String> {
 }
 
 /// The old dead letters must go, because they would stand for the new records at their offsets. Their copy is named
-/// after the old id, so that a second run fails instead of having the new records applied twice. The repair is one
-/// statement, because a client may carry on after that error.
+/// after the old id, so that a second run fails instead of having the new records applied twice. The work is one
+/// statement, because a client may carry on after that error. `COMMIT` is for a client without autocommit.
 fn describe_recreation(old: &str, new: &str) -> String {
     format!(
         "`{TOPIC}` was deleted and created again: its id is {new}, but the positions belong to {old}. If it is a copy \
          with the same records at the same offsets, only delete its row from `topic_ids`. Otherwise, stop every \
          consumer and run this to read it from its beginning:\n\
+         BEGIN;\n\
          DO $$ BEGIN\n\
          CREATE TABLE \"dead_letters_{old}\" AS TABLE dead_letters;\n\
          DELETE FROM dead_letters;\n\
          DELETE FROM processed_messages_positions WHERE consumer = '{CONSUMER}';\n\
          DELETE FROM topic_ids WHERE topic = '{TOPIC}';\n\
-         END $$;"
+         END $$;\n\
+         COMMIT;"
     )
 }
 

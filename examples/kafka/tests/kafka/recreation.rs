@@ -21,7 +21,7 @@ enum State {
 fn repair(setup: &Setup, consumer: &Service) -> String {
     let log = consumer.log();
     let rest = log.rsplit_once("from its beginning:\n").unwrap().1;
-    psql(setup.database.server.url(), rest.split_inclusive("END $$;").next().unwrap())
+    psql(setup.database.server.url(), rest.split_inclusive("COMMIT;").next().unwrap())
 }
 
 /// Fills partition 0 with `length` records, of which the first is malformed. Returns the amounts of the others.

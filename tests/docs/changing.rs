@@ -3,6 +3,7 @@
 //! A program cannot have two versions of one handler, so a `Claim` stands in for the version that is not on the page.
 
 mod key_change;
+mod rebuild;
 mod sequence;
 mod wrong_key;
 
@@ -14,7 +15,7 @@ use idempotent_runtime::{
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Executor, Pool};
 
-use crate::fixture::{Fixture, app_url, page, recipes};
+use crate::fixture::{Fixture, page, recipes};
 
 include_page!("changing");
 
@@ -309,52 +310,4 @@ where
         position consumer=shop.fulfil sender=storefront entity=7 number=2\n\
         position consumer=shop.orders entity=order:7 number=2001000000\n";
     assert_eq!(testing::stored(&pool).await.unwrap(), expected);
-}
-
-#[idempotent(consumer = "reports.balances", key = "{offset}", sequence(entity = "{partition}", number = "offset"))]
-async fn project(tx: &mut PgTransaction<'_>, partition: i32, offset: i64, cents: i64) -> sqlx::Result<()> {
-    let add = "INSERT INTO accounts VALUES (1, $1) ON CONFLICT (id) DO UPDATE SET cents = accounts.cents + $1";
-    sqlx::query(add).bind(cents).execute(&mut **tx).await.map(drop)
-}
-
-#[tokio::test]
-async fn a_rebuild_with_a_raised_retention_runs_old_events_and_rejects_a_future_one() {
-    assert!(page("changing").contains("Raise `retention` to cover the whole stream"));
-    let db = Fixture::new().await;
-    let event = |id: &str, time: UnixSeconds| {
-        claim("reports.balances", id).sequence(7, time).occurred_at(time).retention(Duration::from_secs(400 * DAY))
-    };
-    assert_eq!(run(&db.app, event("old", days_ago(365))).await.unwrap(), PROCESSED);
-    let error = run(&db.app, event("milliseconds", UnixSeconds(days_ago(100).0 * 1000))).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::FutureTimestamp { .. })), "{error}");
-    assert_eq!(run(&db.app, event("later", days_ago(1))).await.unwrap(), PROCESSED);
-}
-
-#[tokio::test]
-async fn a_reset_rebuilds_one_projection_and_leaves_other_consumers_alone() {
-    let reset = Recipes::read().reset;
-    let db = Fixture::new().await;
-    let other = Claim::new("reports.other", 0).unwrap().sequence(0, 0);
-    deliver(&db.app, &other, async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
-    let read_stream = async |cents| {
-        for offset in [0, 1, 1, 2] {
-            project(&db.app, 0, offset, cents).await.unwrap();
-        }
-    };
-    read_stream(1).await;
-    read_stream(100).await;
-    assert_eq!(db.count("accounts WHERE cents = 3").await, 1);
-
-    // A reset that cannot empty the projection must keep the claims too.
-    db.execute("CREATE TABLE cards (account bigint REFERENCES accounts); INSERT INTO cards VALUES (1)").await;
-    assert!(servers::psql(db.database.url(), &reset).contains("violates foreign key"));
-    read_stream(100).await;
-    assert_eq!(db.count("accounts WHERE cents = 3").await, 1);
-    db.execute("DROP TABLE cards").await;
-
-    assert_eq!(servers::psql(&app_url(db.database.url()), &format!("\\set AUTOCOMMIT off\n{reset}")), "");
-    read_stream(100).await;
-    assert_eq!(db.count("accounts WHERE cents = 300").await, 1);
-    assert_eq!(db.count("processed_messages WHERE consumer = 'reports.other'").await, 1);
-    assert_eq!(db.count("processed_messages_positions WHERE consumer = 'reports.other'").await, 1);
 }

@@ -33,6 +33,7 @@ mod frozen_0_1_2;
 #[rustfmt::skip]
 mod frozen_d256b76;
 mod harness;
+mod hidden_tables;
 mod interruptions;
 mod log;
 mod nanoseconds;

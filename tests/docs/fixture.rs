@@ -72,6 +72,11 @@ impl Fixture {
         fixture
     }
 
+    /// Connects the restricted account with another `search_path`.
+    pub(crate) fn app_with_path(&self, path: &str) -> PgPool {
+        PgPool::connect_lazy_with((*self.app.connect_options()).clone().options([("search_path", path)]))
+    }
+
     /// Runs statements as the owner.
     pub(crate) async fn execute(&self, sql: &str) {
         self.owner.execute(AssertSqlSafe(sql)).await.expect(sql);

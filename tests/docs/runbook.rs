@@ -2,6 +2,7 @@
 
 mod convert;
 pub(crate) mod erase;
+mod hidden_tables;
 pub(crate) mod rerun;
 
 use std::collections::BTreeSet;
@@ -96,8 +97,8 @@ where
         merge,
         merge_mysql,
         doubled,
-        _,
-    ] = recipes("operating");
+        ..,
+    ] = recipes::<22>("operating");
     let run = async |sql: &str| pool.fetch_all(AssertSqlSafe(sql)).await.expect(sql);
     let first_column = async |sql: &str| run(sql).await.iter().map(|row| row.get_unchecked(0)).collect::<Vec<String>>();
     let claim = |consumer, key: &str| Claim::new(consumer, key).unwrap().sender("stripe").fingerprint("content");
@@ -172,7 +173,7 @@ where
 
 #[tokio::test]
 async fn a_blocked_session_is_listed_with_its_blocker() {
-    let [.., recipe] = recipes::<18>("operating");
+    let [.., recipe] = recipes::<22>("operating");
     let db = Fixture::new().await;
     let mut blocker = db.owner.begin().await.unwrap();
     let pid: i32 = sqlx::query_scalar("SELECT pg_backend_pid()").fetch_one(&mut *blocker).await.unwrap();

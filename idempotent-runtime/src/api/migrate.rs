@@ -19,6 +19,8 @@ use crate::store::timeout::with_timeout;
 const CONTENTION_TIMEOUT: Duration = Duration::from_mins(10);
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(20);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
+/// A database can have thousands of tenants, whose names would not fit a line of the log.
+const MAX_LOGGED_SCHEMAS: usize = 10;
 
 /// Creates the tables `processed_messages` and `processed_messages_positions`, or upgrades them in place.
 ///
@@ -55,6 +57,10 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// way also share keys: give each its own tables with `migrate_in`, or make the tenant the `sender`. If the handler is
 /// deployed, read [the guide](crate::guide::tenants#separate-the-tenants-of-a-deployed-handler) first.
 ///
+/// If the path [does not reach the tables](crate::guide::upgrading#keep-the-tables-in-the-search-path), `migrate` creates
+/// new ones, and old messages run again. So before it creates tables that another schema already has, it logs a warning.
+/// It still succeeds, because those may belong to another service.
+///
 /// # Timeouts
 ///
 /// A change that waits for a lock backs off so that deliveries can proceed, and is retried for ten minutes. A change
@@ -78,7 +84,7 @@ pub async fn migrate<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
 /// Creates or upgrades the tables in a PostgreSQL schema, regardless of `search_path`.
 ///
 /// The schema is created if it does not exist. `schema` is its exact name: it is case-sensitive, and needs no quoting.
-/// In all other respects, this function behaves like [`migrate`].
+/// It does not warn about tables in other schemas. In all other respects, this function behaves like [`migrate`].
 ///
 /// The pool's settings do not change. Deliveries and [`purge`](crate::purge()) use the tables on connections whose
 /// `search_path` starts with the schema:
@@ -194,6 +200,10 @@ async fn apply_and_commit<DB: Database>(
         if let Some(mismatch) = tables.schema_mismatch() {
             DB::use_schema(connection, &mismatch.table_schema).await?;
         }
+        if schema.is_none() {
+            warn_about_hidden_tables::<DB>(connection, &tables).await?;
+        }
+        tracing::info!(schema, "creating the tables");
         execute::<DB>(connection, DB::CREATE_TABLES).await?;
     }
     if tables.any(&TableState::Format1) {
@@ -204,6 +214,29 @@ async fn apply_and_commit<DB: Database>(
         DB::create_expiry_index(connection).await?;
     }
     execute::<DB>(connection, &DB::end_migration(server)).await
+}
+
+/// Warns if another schema has a table that is about to be created. It may be another service's, so this is no error.
+async fn warn_about_hidden_tables<DB: Database>(connection: &mut DB::Connection, tables: &Tables) -> sqlx::Result<()> {
+    let Some(sql) = DB::DESCRIBE_OTHER_SCHEMAS else { return Ok(()) };
+    let rows = fetch_text::<DB>(connection, sql).await?;
+    let hidden = rows.chunk_by(|a, b| a[3] == b[3]).filter(|rows| tables.would_hide(rows));
+    let mut other_schemas: Vec<_> = hidden.map(|rows| format!("{:?}", rows[0][3])).collect();
+    if other_schemas.len() > MAX_LOGGED_SCHEMAS {
+        let rest = other_schemas.split_off(MAX_LOGGED_SCHEMAS);
+        other_schemas.push(format!("and {} more", rest.len()));
+    }
+    if !other_schemas.is_empty() {
+        let current_schema = &rows[0][4];
+        tracing::warn!(
+            "creating empty tables in schema {current_schema:?}, although another schema already has this library's \
+             tables: {}. If those are this service's, its old messages will run again: stop it, and follow \"New tables \
+             hide the old ones\" in the runbook, `idempotent_runtime::guide::operating`. A new service or tenant needs \
+             no repair",
+            other_schemas.join(", ")
+        );
+    }
+    Ok(())
 }
 
 /// Finds the tables, and fails if either is foreign. The connection must be in a transaction if `schema` is given.

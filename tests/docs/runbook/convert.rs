@@ -17,7 +17,7 @@ where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
 {
     let convert = code_blocks(include_str!("../../../docs/upgrading.md"), "sql")[0];
-    let [.., merge, merge_mysql, _, _] = recipes::<18>("operating");
+    let [.., merge, merge_mysql, _, _, _, _, _, _] = recipes::<22>("operating");
     let merge = if DB::NAME == "MySQL" { merge_mysql } else { merge };
     let run = async |sql: &str| pool.execute(AssertSqlSafe(sql)).await.map(drop).expect(sql);
     let store = async |consumer: &str, entity: &str, number: i64, token: i64| {

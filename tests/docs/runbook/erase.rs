@@ -3,7 +3,7 @@
 use crate::fixture::recipes;
 
 pub(crate) fn statement() -> String {
-    let recipes = recipes::<18>("operating");
+    let recipes = recipes::<22>("operating");
     recipes.into_iter().find(|sql| sql.contains("SET value = NULL")).unwrap()
 }
 

@@ -12,7 +12,7 @@ use crate::fixture::recipes;
 
 /// The statements of steps 1 and 2.
 pub(crate) fn statements() -> [String; 2] {
-    let [_, _, _, _, _, _, move_back, delete_claim, ..] = recipes::<18>("operating");
+    let [_, _, _, _, _, _, move_back, delete_claim, ..] = recipes::<22>("operating");
     [move_back, delete_claim]
 }
 

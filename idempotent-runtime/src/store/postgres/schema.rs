@@ -73,6 +73,27 @@ impl Schema for Postgres {
         ) AS properties (property, value)
         WHERE class.oid IN (to_regclass('processed_messages'), to_regclass('processed_messages_positions'))";
 
+    // Unlike `to_regclass` and `information_schema`, the catalog shows schemas that the account may not use.
+    const DESCRIBE_OTHER_SCHEMAS: Option<&str> = Some(
+        "SELECT relname, property, value, nspname, current_schema()
+        FROM pg_class AS class
+        JOIN pg_namespace AS namespace ON namespace.oid = relnamespace
+        CROSS JOIN LATERAL (
+            SELECT 'column', attname::text
+            FROM pg_attribute WHERE attrelid = class.oid AND attnum > 0 AND NOT attisdropped
+            UNION ALL
+            SELECT 'unique_key', (
+                SELECT string_agg(attname::text, ',') FROM pg_attribute
+                WHERE attrelid = indrelid AND attnum = ANY (indkey[0:indnkeyatts - 1]))
+            FROM pg_index WHERE indrelid = class.oid AND indisunique AND indisvalid AND indpred IS NULL
+            UNION ALL
+            SELECT 'view', '' WHERE relkind = 'v'
+        ) AS properties (property, value)
+        WHERE relname IN ('processed_messages', 'processed_messages_positions')
+            AND nspname <> current_schema() AND relpersistence <> 't'
+        ORDER BY nspname",
+    );
+
     const CREATE_TABLES: &str = include_str!("../../../migrations/postgres/0001_create_tables.sql");
 
     // Unlike `state`, the wait event does not depend on `track_activities`.

@@ -21,6 +21,10 @@ pub(crate) trait Schema: Store {
     /// | `other_schema`, `current_schema` | present if the table was found outside the current schema |
     const DESCRIBE_TABLES: &'static str;
 
+    /// Describes the tables of the same names outside the current schema, by the properties `column`, `unique_key` and
+    /// `view`. Each row ends with the table's schema, by which the rows are sorted, and the current schema.
+    const DESCRIBE_OTHER_SCHEMAS: Option<&'static str> = None;
+
     /// Creates the tables that are missing from the current schema.
     const CREATE_TABLES: &'static str;
 

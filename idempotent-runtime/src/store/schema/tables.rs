@@ -95,6 +95,14 @@ impl Tables {
         self.claims.schema_mismatch.as_ref().or(self.positions.schema_mismatch.as_ref())
     }
 
+    /// Returns whether `rows`, which describe another schema, show one of the library's tables that is missing here.
+    pub(crate) fn would_hide(&self, rows: &[Vec<String>]) -> bool {
+        let is_there =
+            |layout| matches!(TableReport::new(layout, rows).state, TableState::Format1 | TableState::Current);
+        (self.claims.state == TableState::Missing && is_there(&CLAIMS))
+            || (self.positions.state == TableState::Missing && is_there(&POSITIONS))
+    }
+
     /// Fails if either table is foreign.
     pub(crate) fn check_ownership(&self) -> sqlx::Result<()> {
         for table in [&self.claims, &self.positions] {

@@ -1,0 +1,156 @@
+//! What `migrate` logs when it creates tables, which on PostgreSQL may hide those of another schema.
+
+use futures_util::future::try_join_all;
+use idempotent_runtime::{Outcome, migrate, migrate_in};
+use sqlx::postgres::PgConnectOptions;
+use sqlx::{PgPool, Postgres};
+
+use crate::frozen::messages::plain;
+use crate::harness::{Engine, TestDb};
+use crate::log;
+
+type Db = TestDb<Postgres>;
+
+test_on_all_databases!(only_the_start_that_creates_tables_says_so);
+
+async fn only_the_start_that_creates_tables_says_so<DB: Engine>() {
+    let db = TestDb::<DB>::empty().await;
+    for is_first in [true, false] {
+        log::start();
+        migrate(&db.pool).await.unwrap();
+        assert_eq!(log::has_line(&["INFO", "creating the tables"]), is_first);
+        assert_eq!(warnings(), [""; 0]);
+    }
+}
+
+fn warnings() -> Vec<String> {
+    log::text().lines().filter(|line| line.contains("another schema already has")).map(str::to_owned).collect()
+}
+
+fn options(db: &Db) -> PgConnectOptions {
+    db.database.url().parse().unwrap()
+}
+
+fn with_path(options: PgConnectOptions, path: &str) -> PgPool {
+    PgPool::connect_lazy_with(options.options([("search_path", path)]))
+}
+
+/// Creates a login that may create tables in `public`, and use no other schema.
+async fn new_login(db: &Db) -> PgConnectOptions {
+    let name = format!("login_{:x}", fastrand::u64(..));
+    db.run(&format!("CREATE USER {name} PASSWORD '{name}'; GRANT CREATE ON SCHEMA public TO {name}")).await;
+    options(db).username(&name).password(&name)
+}
+
+/// Starts three instances at once, which must give one warning, and then another, which must give none.
+async fn assert_warns_once(pool: &PgPool, new_schema: &str, old_schema: &str) {
+    log::start();
+    try_join_all([pool; 3].map(migrate)).await.unwrap();
+    assert_eq!(warnings().len(), 1, "{}", log::text());
+    let (new, old) = (format!("in schema {new_schema:?}"), format!("tables: {old_schema:?}."));
+    assert!(log::has_line(&["WARN", &new, &old, "will run again", "guide::operating"]), "{}", log::text());
+    assert_is_quiet(pool).await;
+}
+
+async fn assert_is_quiet(pool: &PgPool) {
+    log::start();
+    migrate(pool).await.unwrap();
+    assert_eq!(warnings(), [""; 0]);
+}
+
+#[tokio::test]
+async fn a_rotated_login_is_warned_and_starts_without_access_to_the_old_schema() {
+    let db = Db::empty().await;
+    let old_login = new_login(&db).await;
+    db.run(&format!("CREATE SCHEMA AUTHORIZATION {}", old_login.get_username())).await;
+    assert_is_quiet(&PgPool::connect_lazy_with(old_login.clone())).await;
+
+    let pool = PgPool::connect_lazy_with(new_login(&db).await);
+    assert_warns_once(&pool, "public", old_login.get_username()).await;
+    assert_eq!(plain(&pool, "new").await.unwrap(), Outcome::Processed(()));
+}
+
+#[tokio::test]
+async fn an_edited_path_is_warned_whatever_the_old_format() {
+    for fixture in ["format1", "format2", "format3"] {
+        let db = Db::load(fixture).await;
+        db.run("CREATE SCHEMA a").await;
+        assert_warns_once(&with_path(options(&db), "a"), "a", "public").await;
+        assert_is_quiet(&with_path(options(&db), "a,public")).await;
+    }
+}
+
+#[tokio::test]
+async fn a_path_that_names_a_forbidden_schema_is_warned() {
+    let db = Db::empty().await;
+    migrate_in(&db.pool, "a").await.unwrap();
+    assert_warns_once(&with_path(new_login(&db).await, "a,public"), "public", "a").await;
+}
+
+#[tokio::test]
+async fn tables_that_have_left_the_path_are_found() {
+    for (change, schema) in [
+        ("ALTER SCHEMA public RENAME TO \"it's\n\"\"B\"; CREATE SCHEMA public", "it's\n\"B"),
+        ("ALTER TABLE processed_messages SET SCHEMA a", "a"),
+        ("ALTER TABLE processed_messages_positions SET SCHEMA a", "a"),
+        (
+            "CREATE TABLE inbox AS TABLE processed_messages; DROP TABLE processed_messages;
+          CREATE VIEW a.processed_messages AS TABLE inbox",
+            "a",
+        ),
+    ] {
+        let db = Db::load("format2").await;
+        db.run(&format!("CREATE SCHEMA a; {change}")).await;
+        assert_warns_once(&db.pool, "public", schema).await;
+    }
+}
+
+#[tokio::test]
+async fn a_foreign_table_in_the_path_does_not_silence_the_warning() {
+    let db = Db::empty().await;
+    migrate_in(&db.pool, "a").await.unwrap();
+    db.run("CREATE SCHEMA b; CREATE TABLE processed_messages (id int)").await;
+    assert_warns_once(&with_path(options(&db), "b,public"), "b", "a").await;
+}
+
+#[tokio::test]
+async fn a_login_that_may_not_create_tables_is_warned_before_it_fails() {
+    let db = Db::load("format2").await;
+    db.run("CREATE SCHEMA a; GRANT USAGE ON SCHEMA a TO PUBLIC").await;
+    log::start();
+    migrate(&with_path(new_login(&db).await, "a")).await.unwrap_err();
+    assert_eq!(warnings().len(), 1);
+}
+
+#[tokio::test]
+async fn migrate_in_is_quiet_and_a_warning_names_ten_of_its_schemas() {
+    let db = Db::empty().await;
+    log::start();
+    for tenant in 'a'..='l' {
+        migrate_in(&db.pool, &tenant.to_string()).await.unwrap();
+    }
+    assert_eq!(warnings(), [""; 0]);
+    assert!(log::has_line(&["INFO", "creating the tables", r#"schema="l""#]));
+
+    migrate(&db.pool).await.unwrap();
+    assert_eq!(warnings().len(), 1);
+    assert!(log::has_line(&[r#"tables: "a", "b""#, r#""j", and 2 more."#]), "{}", log::text());
+}
+
+#[tokio::test]
+async fn foreign_and_temporary_tables_give_no_warning() {
+    const COLUMNS: &str = "consumer text, sender text, key text, expires_at timestamptz";
+    const KEY: &str = "PRIMARY KEY (consumer, sender, key)";
+    for table in [
+        "a.processed_messages (id int PRIMARY KEY)",
+        "a.processed_messages_positions (id int PRIMARY KEY)",
+        &format!("a.processed_messages ({COLUMNS})"),
+        &format!("a.processed_messages ({COLUMNS}, payload text, {KEY})"),
+        &format!("pg_temp.processed_messages ({COLUMNS}, {KEY})"),
+    ] {
+        let db = Db::empty().await;
+        db.run(&format!("CREATE SCHEMA a; CREATE TABLE {table}")).await;
+        assert_is_quiet(&db.instance().await).await;
+        assert!(log::has_line(&["creating the tables"]), "{table}");
+    }
+}

@@ -1,0 +1,107 @@
+//! The repair for a service that has used two sets of tables, one of which another service uses too.
+
+use std::time::Duration;
+
+use idempotent_runtime::{Claim, Error, Outcome, deliver, migrate_in, position, purge, replay};
+use sqlx::{AssertSqlSafe, Executor as _, PgPool, Row as _};
+
+use crate::fixture::{Fixture, grants, recipes};
+
+const PROCESSED: Outcome<()> = Outcome::Processed(());
+
+fn payment(key: &str) -> Claim {
+    Claim::new("billing.credit", key).unwrap().fingerprint("content")
+}
+
+/// Returns the id of the payment.
+async fn pay(pool: &PgPool, claim: Claim) -> sqlx::Result<Outcome<i64>> {
+    let insert = sqlx::query_scalar("INSERT INTO payments (cents) VALUES (1) RETURNING id");
+    replay(pool, &claim, async |tx| insert.fetch_one(&mut **tx).await).await
+}
+
+async fn book(pool: &PgPool, ledger: &str, version: i64) -> sqlx::Result<Outcome<()>> {
+    deliver(pool, &Claim::in_sequence("ledger.book", ledger, version)?.consecutive_from(1), async |_| Ok(())).await
+}
+
+async fn other_service(pool: &PgPool) -> Outcome<()> {
+    let claim = Claim::new("mail.send", "twice").unwrap().sequence("behind", 1);
+    deliver(pool, &claim, async |_| Ok::<_, sqlx::Error>(())).await.unwrap()
+}
+
+#[tokio::test]
+async fn the_service_can_go_back_to_the_old_tables() {
+    repair("billing,public", "public", 1).await;
+}
+
+#[tokio::test]
+async fn the_service_can_keep_the_new_tables() {
+    repair("public", "billing,public", 3).await;
+}
+
+/// Leaves claims and positions in both sets. The message `twice` becomes payments 1 and 3.
+async fn use_both_sets(old: &PgPool, new: &PgPool) {
+    pay(old, payment("twice").retention(Duration::ZERO)).await.unwrap();
+    pay(old, payment("old")).await.unwrap();
+    assert_eq!(pay(new, payment("twice")).await.unwrap(), Outcome::Processed(3));
+    pay(new, payment("new")).await.unwrap();
+
+    let ledgers = [
+        (old, "old", 2),
+        (old, "behind", 2),
+        (old, "ahead", 1),
+        (new, "new", 2),
+        (new, "behind", 1),
+        (new, "ahead", 2),
+    ];
+    for (pool, ledger, last) in ledgers {
+        for version in 1..=last {
+            assert_eq!(book(pool, ledger, version).await.unwrap(), PROCESSED);
+        }
+    }
+    let error = book(new, "old", 3).await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::SequenceGap { .. })), "{error}");
+}
+
+async fn repair(old_path: &str, new_path: &str, kept_payment: i64) {
+    let [.., doubled, entities, copy, schema_in_use, _] = recipes::<22>("operating");
+    let db = Fixture::new().await;
+    migrate_in(&db.owner, "billing").await.unwrap();
+    db.execute(&grants().replace(" ON ", " ON billing.")).await;
+    let service = db.app_with_path("billing,public");
+    let find_schema = async || service.fetch_one(AssertSqlSafe(&*schema_in_use)).await.unwrap().get::<String, _>(0);
+    assert_eq!(find_schema().await, "public", "the check notices a missing `USAGE`");
+    db.execute("GRANT USAGE ON SCHEMA billing TO app").await;
+
+    use_both_sets(&db.app_with_path(old_path), &db.app_with_path(new_path)).await;
+    assert_eq!(other_service(&db.app).await, PROCESSED);
+
+    let column = async |sql: &str, index: usize| {
+        let rows = db.owner.fetch_all(AssertSqlSafe(sql)).await.unwrap();
+        let mut values: Vec<String> = rows.iter().map(|row| row.get(index)).collect();
+        values.sort();
+        values
+    };
+    assert_eq!(column(&entities, 2).await, ["ahead", "behind"]);
+    let failing = copy.replace("FROM public.processed_messages_positions", "FROM mistyped");
+    assert!(servers::psql(db.database.url(), &failing).contains("does not exist"));
+    for _ in 0..2 {
+        assert_eq!(column(&doubled, 2).await, ["twice"]);
+        assert_eq!(column(&doubled, 4).await, [kept_payment.to_string()]);
+        assert_eq!(servers::psql(db.database.url(), &format!("\\set AUTOCOMMIT off\n{copy}")), "");
+    }
+    assert_eq!(find_schema().await, "billing");
+
+    assert_eq!(purge(&service).await.unwrap(), 0, "`twice` has the later expiry");
+    for (key, id) in [("twice", kept_payment), ("old", 2), ("new", 4)] {
+        assert_eq!(pay(&service, payment(key)).await.unwrap(), Outcome::Replayed(id));
+        let error = pay(&service, payment(key).fingerprint("other content")).await.unwrap_err();
+        assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+    }
+    for ledger in ["old", "new", "behind", "ahead"] {
+        assert_eq!(book(&service, ledger, 2).await.unwrap(), Outcome::Stale, "{ledger}");
+        assert_eq!(book(&service, ledger, 3).await.unwrap(), PROCESSED, "{ledger}");
+    }
+    assert_eq!(other_service(&db.app).await, Outcome::Duplicate);
+    assert_eq!(position(&db.app, "mail.send", "", "behind").await.unwrap(), Some(1));
+    assert_eq!(other_service(&service).await, PROCESSED, "the other service's rows were not copied");
+}

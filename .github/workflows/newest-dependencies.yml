@@ -33,3 +33,13 @@ jobs:
       - run: ./tests/run
       - run: cargo install --locked cargo-deny
       - run: cargo deny check
+
+  next-solver:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    env:
+      RUSTUP_TOOLCHAIN: nightly
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: cargo test -p tests --test other_crates next_solver -- --include-ignored

@@ -1,10 +1,9 @@
 //! The public `Database` trait, and the boxed entry points to the pipeline.
 
-use std::pin::Pin;
-
 use sqlx::Transaction;
 use tracing::{Instrument as _, Span};
 
+use crate::boxed::Boxed;
 use crate::pipeline::attempt::{Attempts, Next, Unclaimed};
 use crate::pipeline::commit::Claimed;
 use crate::pipeline::delivery::{Delivery, Verdict};
@@ -45,8 +44,6 @@ impl<DB: Database> Joinable for Transaction<'_, DB> {
         self
     }
 }
-
-type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 fn boxed<'a, T>(span: Span, step: impl Future<Output = T> + Send + 'a) -> Boxed<'a, T> {
     Box::pin(step.instrument(span))

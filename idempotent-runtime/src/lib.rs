@@ -94,6 +94,8 @@
 //! | `chrono`, `time`, `jiff` | that crate's dates as a [`KeyPart`], and its timestamps as a [`Timestamp`] |
 //! | `serde` | `Serialize` and `Deserialize` for [`UnixSeconds`] and [`UnixMillis`] |
 #![forbid(unsafe_code)]
+// Rust's next trait solver needs most of the default limit to prove that the pipeline's nested futures are `Send`.
+#![recursion_limit = "256"]
 #![cfg_attr(
     not(all(feature = "postgres", feature = "mysql", feature = "sqlite")),
     allow(dead_code, reason = "each database uses only part of the store's types")
@@ -107,6 +109,7 @@
 #[path = "private.rs"]
 pub mod __private;
 mod api;
+mod boxed;
 mod catalog;
 mod claim;
 mod database;

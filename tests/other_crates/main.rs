@@ -4,6 +4,7 @@
 //! It shares a database with this test, which has the default `serde_json`.
 
 mod json;
+mod next_solver;
 mod toolchain;
 
 use std::fs;

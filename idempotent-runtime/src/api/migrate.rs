@@ -6,6 +6,7 @@ use sqlx::Pool;
 use tokio::time::{Instant, sleep};
 
 use super::renames::warn_about_renames;
+use crate::boxed::Boxed;
 use crate::catalog::log_collisions;
 use crate::database::Database;
 use crate::store::guard::{ConnectionGuard, read};
@@ -121,20 +122,24 @@ pub async fn migrate_in(pool: &sqlx::PgPool, schema: &str) -> sqlx::Result<()> {
     Err(sqlx::Error::InvalidArgument(format!("invalid schema name {schema:?}: {problem}")))
 }
 
-async fn migrate_with_retries<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) -> sqlx::Result<()> {
-    log_collisions();
-    let start = Instant::now();
-    loop {
-        match try_migrate(pool, schema).await {
-            Err(sqlx::Error::Database(error)) if DB::is_contention(&*error) && start.elapsed() < CONTENTION_TIMEOUT => {
-                tracing::info!(%error, "the migration is waiting for another session");
+fn migrate_with_retries<'a, DB: Database>(pool: &'a Pool<DB>, schema: Option<&'a str>) -> Boxed<'a, sqlx::Result<()>> {
+    Box::pin(async move {
+        log_collisions();
+        let start = Instant::now();
+        loop {
+            match try_migrate(pool, schema).await {
+                Err(sqlx::Error::Database(error))
+                    if DB::is_contention(&*error) && start.elapsed() < CONTENTION_TIMEOUT =>
+                {
+                    tracing::info!(%error, "the migration is waiting for another session");
+                }
+                result => break result?,
             }
-            result => break result?,
+            sleep(start.elapsed().clamp(MIN_RETRY_DELAY, MAX_RETRY_DELAY)).await;
         }
-        sleep(start.elapsed().clamp(MIN_RETRY_DELAY, MAX_RETRY_DELAY)).await;
-    }
-    warn_about_renames(pool, schema).await;
-    Ok(())
+        warn_about_renames(pool, schema).await;
+        Ok(())
+    })
 }
 
 async fn try_migrate<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) -> sqlx::Result<()> {

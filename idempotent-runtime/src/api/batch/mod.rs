@@ -16,6 +16,7 @@ use self::messages::{Failure, Group};
 use self::progress::Progress;
 use super::call::{Call, Codec};
 use super::process::process;
+use crate::boxed::Boxed;
 use crate::claim::Claim;
 use crate::database::Database;
 use crate::outcome::Outcome;
@@ -111,7 +112,8 @@ where
         let call = Call::new(delivery, None);
         let mut finished = process(pool, call, async move |tx, work| pass.run(tx, work).await).await;
         if finished.delivery.work.condition == Some(Condition::Unusable) {
-            let confirmed = Box::pin(confirm_rollback(pool, &finished.delivery)).await;
+            let confirm: Boxed<'_, _> = Box::pin(confirm_rollback(pool, &finished.delivery));
+            let confirmed = confirm.await;
             finished.record_step(confirmed);
         }
         let delivery = &finished.delivery;

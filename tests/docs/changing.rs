@@ -3,6 +3,7 @@
 //! A program cannot have two versions of one handler, so a `Claim` stands in for the version that is not on the page.
 
 mod key_change;
+mod missing_claims;
 mod rebuild;
 mod sequence;
 mod wrong_key;

@@ -17,6 +17,11 @@ pub(crate) fn page(name: &str) -> String {
     fs::read_to_string(repository().join(format!("idempotent-runtime/src/guide/{name}.md"))).unwrap()
 }
 
+/// Returns the text of `docs/upgrading.md`.
+pub(crate) fn upgrade_steps() -> String {
+    fs::read_to_string(repository().join("docs/upgrading.md")).unwrap()
+}
+
 /// Returns all SQL blocks of a page, so that adding a recipe without a test fails.
 pub(crate) fn recipes<const N: usize>(name: &str) -> [String; N] {
     let blocks: Vec<_> = code_blocks(&page(name), "sql").into_iter().map(str::to_owned).collect();

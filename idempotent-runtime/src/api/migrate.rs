@@ -100,8 +100,8 @@ pub async fn migrate<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
 /// }
 /// ```
 ///
-/// New tables start empty. If the tenant has used the tables of another schema,
-/// [bring its rows along](crate::guide::tenants#separate-the-tenants-of-a-deployed-handler) before it resumes.
+/// New tables start empty, and such connections may use them at once. If the tenant has used the tables of another schema,
+/// read [how to move it](crate::guide::tenants#separate-the-tenants-of-a-deployed-handler) before you call this function.
 ///
 /// # Errors
 ///

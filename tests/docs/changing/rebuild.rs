@@ -58,7 +58,7 @@ async fn a_reset_rebuilds_one_projection_and_leaves_other_consumers_alone() {
 
 #[tokio::test]
 async fn a_joined_projection_is_rebuilt_by_calling_it_directly() {
-    assert!(page("changing").contains("before you start the consumer, call it directly"));
+    assert!(page("changing").contains("call it directly for each event, in order"));
     let db = Fixture::new().await;
     let projection = async |tx: &mut PgTransaction<'_>, offset: i64| {
         let add = "INSERT INTO accounts VALUES (1, 1) ON CONFLICT (id) DO UPDATE SET cents = accounts.cents + 1";

@@ -1,0 +1,167 @@
+//! Procedures in which an applied message's claim is gone, or about to go.
+//!
+//! Each test takes the decisive step only if the manual has it, and then counts the effects.
+
+use std::time::Duration;
+
+use idempotent_runtime::{Claim, Template, Ties, deliver, join, migrate_in, purge};
+use sqlx::{Executor as _, PgPool, PgTransaction};
+
+use super::{DAY, Recipes, claim};
+use crate::fixture::{Fixture, page, recipes, upgrade_steps};
+use crate::moving::imports;
+
+const PAY: &str = "INSERT INTO payments (cents) VALUES (1)";
+
+/// Returns whether `page` has these phrases in this order, wherever its lines break.
+fn says(page: &str, phrases: &[&str]) -> bool {
+    let text = page.split_whitespace().collect::<Vec<_>>().join(" ");
+    phrases.iter().try_fold(text.as_str(), |rest, phrase| Some(rest.split_once(phrase)?.1)).is_some()
+}
+
+/// Returns the claim that the guide's import of ids stores, with the default retention.
+fn order(id: &str) -> Claim {
+    claim("shop.fulfil", Template::new("order-{id}", &[&id]).unwrap()).sender("storefront")
+}
+
+async fn pay(pool: &PgPool, claim: Claim) {
+    deliver(pool, &claim, async |tx| tx.execute(PAY).await).await.unwrap();
+}
+
+async fn let_days_pass(db: &Fixture, days: u8) {
+    db.execute(&format!("UPDATE processed_messages SET expires_at = expires_at - interval '{days} days'")).await;
+    purge(&db.app).await.unwrap();
+}
+
+async fn extend(db: &Fixture) {
+    db.execute(&Recipes::read().extend_on_servers.replace("billing.refunds", "shop.fulfil")).await;
+}
+
+async fn import(db: &Fixture, ids: &[&str]) {
+    sqlx::query("INSERT INTO processed_orders SELECT unnest($1)").bind(ids).execute(&db.app).await.unwrap();
+    imports::ids(&db.app).await;
+}
+
+#[tokio::test]
+async fn rebuilding_a_joined_projection_does_not_rerun_the_handler_around_it() {
+    let db = Fixture::new().await;
+    let project = async |tx: &mut PgTransaction<'_>, offset: i64| {
+        let add = "INSERT INTO accounts VALUES (1, 1) ON CONFLICT (id) DO UPDATE SET cents = accounts.cents + 1";
+        join(tx, &claim("reports.balances", offset), async |tx| tx.execute(add).await).await
+    };
+    let consume = async |start: i64, end: i64| {
+        for offset in start..end {
+            let body = async |tx: &mut PgTransaction<'_>| project(tx, offset).await.and(tx.execute(PAY).await);
+            deliver(&db.app, &claim("billing.events", offset), body).await.unwrap();
+        }
+    };
+    consume(0, 3).await;
+    let_days_pass(&db, 8).await;
+    consume(3, 5).await;
+
+    db.execute(&Recipes::read().reset).await;
+    for offset in 0..6 {
+        let mut tx = db.app.begin().await.unwrap();
+        project(&mut tx, offset).await.unwrap();
+        tx.commit().await.unwrap();
+    }
+    let start = if says(&page("changing"), &["# Rebuild a projection", "has `join`, do not rewind"]) { 4 } else { 0 };
+    consume(start, 7).await;
+    assert_eq!(db.count("payments").await, 7);
+    assert_eq!(db.count("accounts WHERE cents = 7").await, 1);
+}
+
+#[tokio::test]
+async fn letting_ties_run_keeps_the_claims_of_a_handler_that_had_a_key() {
+    let db = Fixture::new().await;
+    pay(&db.app, order("purged").sequence("purged", 1)).await;
+    let_days_pass(&db, 8).await;
+    pay(&db.app, order("kept").sequence("kept", 1)).await;
+
+    if says(&page("changing"), &["# Let ties run", "extend its claims", "[Import the key]"]) {
+        extend(&db).await;
+    }
+    import(&db, &["purged", "kept"]).await;
+    let_days_pass(&db, 29).await;
+    for (id, entity) in [("purged", "purged"), ("kept", "kept"), ("tie", "kept")] {
+        pay(&db.app, order(id).sequence(entity, 1).ties(Ties::Run).retention(Duration::from_secs(30 * DAY))).await;
+    }
+    assert_eq!(db.count("payments").await, 3);
+}
+
+#[tokio::test]
+async fn moving_a_tenant_delivers_nothing_to_its_empty_tables() {
+    let [.., grant_schema] = recipes::<4>("tenants");
+    let [.., copy, _, _] = recipes::<22>("operating");
+    let db = Fixture::new().await;
+    // Each call is a new instance of the service, which gets every message so far.
+    let serve = async |tenant: &str, messages: i64| {
+        let pool = db.app_with_path(&format!("{tenant},public"));
+        for id in 0..messages {
+            pay(&pool, claim("billing.credit", id).sender(tenant)).await;
+            pay(&pool, Claim::in_sequence("ledger.book", 7, id).unwrap().sender(tenant)).await;
+        }
+    };
+    serve("tenant_a", 2).await;
+    serve("tenant_b", 2).await;
+
+    migrate_in(&db.owner, "tenant_a").await.unwrap();
+    db.execute(&grant_schema).await;
+    if !says(&page("tenants"), &["Stop every instance", "Call `migrate_in`", "Copy the tenant's", "Start the service"])
+    {
+        serve("tenant_a", 2).await;
+    }
+    let copy = copy.replace("INTO billing.", "INTO tenant_a.").replace("book')", "book') AND sender = 'tenant_a'");
+    db.execute(&copy).await;
+
+    serve("tenant_a", 3).await;
+    serve("tenant_b", 3).await;
+    assert_eq!(db.count("payments").await, 12);
+    assert_eq!(db.count("tenant_a.processed_messages").await, 3);
+}
+
+#[tokio::test]
+async fn a_filter_that_acts_on_another_object_credits_no_purchase_again() {
+    let db = Fixture::new().await;
+    // The old filter acts on payments. It has credited purchase 1, and dropped purchase 2, which was free.
+    pay(&db.app, order("pi_1")).await;
+
+    if says(&upgrade_steps(), &["## From 0.1.5", "The key counts as wrong if", "another object"]) {
+        db.execute(&Recipes::read().delete_claims).await;
+        import(&db, &["cs_1"]).await;
+    }
+    for session in ["cs_1", "cs_2", "cs_2"] {
+        pay(&db.app, order(session)).await;
+    }
+    assert_eq!(db.count("payments").await, 2);
+}
+
+#[tokio::test]
+async fn a_longer_retention_covers_the_claims_that_were_purged() {
+    for (page, phrases) in [
+        (upgrade_steps(), ["## From 0.1.5", "[extend the stored claims]", "[import] the messages whose claims"]),
+        (page("changing"), ["# Raise the retention", "Extend the claims", "now [import]"]),
+    ] {
+        let db = Fixture::new().await;
+        let pay_with_insert = async |id: &str| {
+            let mut tx = db.app.begin().await.unwrap();
+            if order(id).insert(&mut tx).await.unwrap() {
+                tx.execute(PAY).await.unwrap();
+            }
+            tx.commit().await.unwrap();
+        };
+        pay_with_insert("purged").await;
+        let_days_pass(&db, 8).await;
+        pay_with_insert("kept").await;
+
+        extend(&db).await;
+        if says(&page, &phrases) {
+            import(&db, &["purged", "kept"]).await;
+        }
+        let_days_pass(&db, 20).await;
+        for id in ["purged", "kept", "new"] {
+            pay_with_insert(id).await;
+        }
+        assert_eq!(db.count("payments").await, 3, "{phrases:?}");
+    }
+}

@@ -34,7 +34,7 @@
 //! |---|---|
 //! | [Changing a deployed handler](changing) | Which edits are safe, and how to make the others |
 //! | [Observability](observability) | Logs, traces and metrics |
-//! | [Operating](operating) | Database accounts, PgBouncer, the runbook |
+//! | [Operating](operating) | Database accounts, connection poolers, the runbook |
 //! | [Scaling](scale) | Sizing, partitions, replicas and backups |
 //! | [Adopting](moving) | Moving an existing service to this library |
 //! | [Migrations](upgrading) | Creating the tables, with `migrate` or your own migrations |

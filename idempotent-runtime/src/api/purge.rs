@@ -67,6 +67,9 @@ async fn delete_batch<DB: Database>(mut guard: ConnectionGuard<DB>, cursor: &mut
 /// still find their claims. An interval shorter than a second counts as one second. A failed purge is logged, and
 /// retried after the next interval.
 ///
+/// A process that lives for less than the interval, such as a serverless function, therefore never purges. Call [`purge`]
+/// from a scheduled job instead.
+///
 /// ```
 /// # async fn example(pool: sqlx::SqlitePool) {
 /// use std::time::Duration;

@@ -6,11 +6,17 @@ from collections.abc import Iterator
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-# These mirror message.rs. Ids from MESSAGES upwards are poison messages, which always fail.
+# These mirror message.rs. Ids from MESSAGES upwards are poison messages, which always fail, and then expired events.
 MESSAGES = 1000
-KINDS = 7
+KINDS = 12
+FIRST_EXPIRED = KINDS * MESSAGES
+ENTITIES = 3
 SEQUENCE_KINDS = (1, 4)
+EACH_KIND = 2
 COVERED_KIND = 6
+REPLAY_AND_FINGERPRINT_KINDS = (7, 8, 9)
+CONSECUTIVE_KINDS = (9, 10, 11)
+KEYLESS_KIND = 10
 NO_MESSAGE = -1
 
 
@@ -19,6 +25,13 @@ class Event(NamedTuple):
     kind: str
     detail: str
     line: str
+
+
+class Ack(NamedTuple):
+    message: int
+    outcome: str
+    cents: int
+    value: int | None
 
 
 class Effect(NamedTuple):
@@ -40,6 +53,15 @@ def parse_event(line: str) -> Event:
     return Event(NO_MESSAGE if message == "-" else int(message), kind, detail, line)
 
 
+def parse_ack(event: Event) -> Ack:
+    outcome, cents, value = event.detail.split()
+    return Ack(event.message, outcome, int(cents), None if value == "-" else int(value))
+
+
+def acks(log: list[Event]) -> list[Ack]:
+    return [parse_ack(event) for event in log if event.kind == "ack"]
+
+
 def query(url: str, sql: str) -> list[list[int]]:
     """Fetches rows of integers with the database's command-line client."""
     parts = urlsplit(url)
@@ -59,6 +81,10 @@ def check(url: str, log: list[Event]) -> Iterator[Violation]:
     yield from check_effects(url, effects)
     yield from check_acknowledgements(log, effects)
     yield from check_order(url, log, effects)
+    yield from check_values(log, effects)
+    yield from check_fingerprints(log, effects)
+    yield from check_dates(log)
+    yield from check_consecutive(url, effects)
     yield from check_ledger(url, effects)
     yield from check_callers(url, log)
     for event in log:
@@ -76,7 +102,8 @@ def check_effects(url: str, effects: list[Effect]) -> Iterator[Violation]:
     for message in claims - counts.keys():
         yield Violation(message, "claim without an effect")
     for message in counts.keys() - claims:
-        yield Violation(message, "effect without a claim")
+        if message % KINDS != KEYLESS_KIND:
+            yield Violation(message, "effect without a claim")
 
     balances: Counter[int] = Counter()
     for effect in effects:
@@ -92,7 +119,7 @@ def check_acknowledgements(log: list[Event], effects: list[Effect]) -> Iterator[
     outcomes: defaultdict[int, list[str]] = defaultdict(list)
     for event in log:
         if event.kind == "ack":
-            outcomes[event.message].append(event.detail)
+            outcomes[event.message].append(parse_ack(event).outcome)
         elif event.kind == "run" and event.message in outcomes:
             # A real broker would not have redelivered it, so the message would have been lost.
             if committed_runs.get(event.message) == int(event.detail):
@@ -115,7 +142,7 @@ def check_order(url: str, log: list[Event], effects: list[Effect]) -> Iterator[V
             if latest.get(effect.payer, -1) > effect.message:
                 yield Violation(effect.message, "applied after a later message of its entity")
             latest[effect.payer] = effect.message
-    rows = query(url, "SELECT entity, number FROM processed_messages_positions")
+    rows = query(url, "SELECT entity, number FROM processed_messages_positions WHERE consumer = 'tests.in_order'")
     positions = {entity: number for entity, number in rows}
     if latest != positions:
         yield Violation(NO_MESSAGE, f"the latest messages are {latest}, but the positions are {positions}")
@@ -128,6 +155,51 @@ def check_order(url: str, log: list[Event], effects: list[Effect]) -> Iterator[V
                     failed.add(entity)
                 elif result == "processed" and entity in failed:
                     yield Violation(event.message, f"its batch continued past a failure of entity {entity}")
+
+
+def check_values(log: list[Event], effects: list[Effect]) -> Iterator[Violation]:
+    """A handler returns the number of its run, except with `each`."""
+    committed_runs = {effect.message: effect.run for effect in effects}
+    for message, outcome, _cents, value in acks(log):
+        if outcome not in ("processed", "replayed"):
+            if message % KINDS in REPLAY_AND_FINGERPRINT_KINDS:
+                yield Violation(message, "a duplicate lacks its value")
+        elif message % KINDS != EACH_KIND and value != committed_runs.get(message):
+            yield Violation(message, f"{outcome} with the value {value}, but run {committed_runs.get(message)} committed")
+
+
+def check_fingerprints(log: list[Event], effects: list[Effect]) -> Iterator[Violation]:
+    """A key arrives with two amounts. `check_effects` shows that only one took effect, which makes it the original."""
+    originals = {effect.message: effect.cents for effect in effects}
+    for ack in acks(log):
+        if ack.message % KINDS in REPLAY_AND_FINGERPRINT_KINDS and ack.cents != originals.get(ack.message):
+            yield Violation(ack.message, "acknowledged with other content than took effect")
+    for event in log:
+        if event.kind == "mismatch" and originals.get(event.message) in (None, int(event.detail)):
+            yield Violation(event.message, "refused as a reused key, although no other content took effect")
+
+
+def check_dates(log: list[Event]) -> Iterator[Violation]:
+    for event in log:
+        if event.message >= FIRST_EXPIRED and event.kind in ("run", "ack"):
+            yield Violation(event.message, "an expired event ran or was acknowledged")
+        if event.message < FIRST_EXPIRED and event.kind == "date-refused":
+            yield Violation(event.message, "a fresh event was refused for its date")
+
+
+def check_consecutive(url: str, effects: list[Effect]) -> Iterator[Violation]:
+    """An entity is named after its first message, and has every `step`th message from there."""
+    step = KINDS * ENTITIES
+    rows = query(url, "SELECT entity, number FROM processed_messages_positions WHERE consumer <> 'tests.in_order'")
+    positions = {entity: number for entity, number in rows}
+    for entity in range(step):
+        if entity % KINDS in CONSECUTIVE_KINDS:
+            last = len(range(entity, MESSAGES, step))
+            numbers = [effect.message // step + 1 for effect in effects if effect.message % step == entity]
+            if numbers != list(range(1, last + 1)):
+                yield Violation(NO_MESSAGE, f"entity {entity} has the numbers {numbers} instead of 1 to {last}")
+            if positions.get(entity) != last:
+                yield Violation(NO_MESSAGE, f"entity {entity} has the position {positions.get(entity)} instead of {last}")
 
 
 def check_ledger(url: str, effects: list[Effect]) -> Iterator[Violation]:

@@ -1,5 +1,6 @@
 //! A consumer process: delivers messages and logs every result.
 
+use std::cell::Cell;
 use std::io;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use crate::log::Log;
 use crate::message::{KINDS, Kind, MESSAGES, Message};
 
 const WORKERS: usize = 7;
-const BURST: u32 = 50;
+const BURST: u32 = 7 * KINDS;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Phase {
@@ -40,7 +41,7 @@ pub(crate) async fn run<DB: Backend>(url: &str, seed: u32, log: &Log, phase: Pha
         log.write('-', format!("migration-error {error}"));
         sleep(Duration::from_millis(50)).await;
     }
-    let consumer = Consumer { pool, seed, log };
+    let consumer = Consumer { pool, seed, log, awaited: Cell::new(None) };
     let workers = (0..WORKERS).map(async |worker| match phase {
         Phase::Faults => consumer.deliver_recent().await,
         Phase::Drain => consumer.drain(worker).await,
@@ -55,6 +56,20 @@ struct Consumer<'a, DB: Backend> {
     pool: Pool<DB>,
     seed: u32,
     log: &'a Log,
+    /// A message that its entity is waiting for. It is delivered next, even if it is no longer recent.
+    awaited: Cell<Option<u32>>,
+}
+
+/// What a successful delivery returned.
+struct Ack {
+    outcome: &'static str,
+    value: Option<u32>,
+}
+
+impl From<Outcome<u32>> for Ack {
+    fn from(outcome: Outcome<u32>) -> Self {
+        Self { outcome: outcome.as_str(), value: outcome.value() }
+    }
 }
 
 impl<DB: Backend> Consumer<'_, DB> {
@@ -64,7 +79,8 @@ impl<DB: Backend> Consumer<'_, DB> {
             let newest = u32::try_from(newest).unwrap_or(u32::MAX).min(MESSAGES - 1);
             // Messages arrive in bursts, so that a batch often has several new ones and competes with other batches.
             let newest = newest.next_multiple_of(BURST).min(MESSAGES - 1);
-            self.deliver(newest.saturating_sub(fastrand::u32(..BURST))).await;
+            let recent = newest.saturating_sub(fastrand::u32(..BURST));
+            self.deliver(self.awaited.take().unwrap_or(recent)).await;
             sleep(Duration::from_millis(fastrand::u64(..30))).await;
         }
     }
@@ -89,11 +105,20 @@ impl<DB: Backend> Consumer<'_, DB> {
     /// Delivers a message, in a batch if its kind calls for one. Returns `true` if it was acknowledged.
     async fn deliver(&self, id: u32) -> bool {
         let message = Message::new(self.seed, id);
-        let messages = self.messages_to_deliver(message);
-        let results = match Box::pin(self.call_handler(message.kind(), &messages)).await {
+        if let Some(messages) = self.choose_batch(message) {
+            return self.deliver_batch(message, &messages).await;
+        }
+        let message = message.maybe_alter();
+        let result = Box::pin(self.call_single(&message)).await.map(Ack::from);
+        self.record(&message, &result, "error");
+        message.id == id && result.is_ok()
+    }
+
+    async fn deliver_batch(&self, chosen: Message, messages: &[Message]) -> bool {
+        let results = match self.maybe_cancel(Box::pin(self.call_batch(chosen.kind(), messages))).await {
             Ok(results) => results,
             Err(error) => {
-                self.log.write(id, format!("error {error}"));
+                self.record(&chosen, &Err(error), "error");
                 return false;
             }
         };
@@ -101,59 +126,110 @@ impl<DB: Backend> Consumer<'_, DB> {
         let mut acknowledged = false;
         let mut summary = Vec::new();
         for (message, result) in messages.iter().zip(&results) {
-            match result {
-                Ok(outcome) => self.log.write(message.id, format!("ack {}", outcome.as_str())),
-                Err(error) => self.log.write(message.id, format!("rejected {error}")),
-            }
-            acknowledged |= message.id == id && result.is_ok();
-            summary.push(format!("{}:{}", message.payer, result.as_ref().map_or("failed", Outcome::as_str)));
+            self.record(message, result, "rejected");
+            acknowledged |= message.id == chosen.id && result.is_ok();
+            summary.push(format!("{}:{}", message.payer, result.as_ref().map_or("failed", |ack| ack.outcome)));
         }
-        if let (Kind::Batch | Kind::SequenceBatch, _) | (Kind::Covered, 2..) = (message.kind(), messages.len()) {
-            self.log.write(id, format!("batch {}", summary.join(" ")));
+        if !matches!(chosen.kind(), Kind::Each) {
+            self.log.write(chosen.id, format!("batch {}", summary.join(" ")));
         }
         acknowledged
     }
 
-    fn messages_to_deliver(&self, message: Message) -> Vec<Message> {
-        let mut messages = message.with_neighbours(self.seed);
-        match message.kind() {
-            Kind::Single | Kind::Sequence | Kind::Join => return vec![message],
-            Kind::SequenceBatch => messages.sort_by_key(|message| message.id),
-            Kind::Batch if fastrand::u8(..4) == 0 => {
-                messages.insert(fastrand::usize(..=messages.len()), Message::poison(self.seed));
+    /// Logs a result with the amount that was delivered. An error is logged as `error_event`, and a refusal by its cause too.
+    fn record(&self, message: &Message, result: &sqlx::Result<Ack>, error_event: &str) {
+        let Message { id, cents, .. } = message;
+        let error = match result {
+            Ok(Ack { outcome, value }) => {
+                let value = value.map_or("-".to_owned(), |value| value.to_string());
+                return self.log.write(id, format!("ack {outcome} {cents} {value}"));
             }
-            Kind::Covered if fastrand::u8(..3) == 0 => return vec![message],
-            Kind::Covered => return message.with_fixed_group(self.seed),
-            Kind::Batch | Kind::Each => {}
+            Err(error) => error,
+        };
+        self.log.write(id, format!("{error_event} {error}"));
+        match Error::find(error) {
+            Some(Error::FingerprintMismatch { .. }) => self.log.write(id, format!("mismatch {cents}")),
+            Some(Error::Expired { .. } | Error::FutureTimestamp { .. }) => self.log.write(id, "date-refused"),
+            Some(&Error::SequenceGap { expected, .. }) => {
+                self.log.write(id, "gap");
+                self.awaited.set(Some(message.id_of_number(expected.try_into().expect("invalid number"))));
+            }
+            _ => {}
         }
-        messages
     }
 
-    async fn call_handler(&self, kind: Kind, messages: &[Message]) -> sqlx::Result<Vec<sqlx::Result<Outcome<()>>>> {
+    /// Returns the messages to deliver together, or `None` for a single delivery.
+    fn choose_batch(&self, message: Message) -> Option<Vec<Message>> {
+        let mut messages: Vec<_> = message.with_neighbours(self.seed).into_iter().map(Message::maybe_alter).collect();
+        match message.kind() {
+            Kind::Single | Kind::Sequence | Kind::Join | Kind::JoinedPayment | Kind::JoinedConsecutive => return None,
+            Kind::Payment | Kind::Consecutive | Kind::KeylessConsecutive if fastrand::bool() => return None,
+            Kind::SequenceBatch => messages.sort_by_key(|message| message.id),
+            Kind::Batch | Kind::Payment if fastrand::u8(..4) == 0 => {
+                messages.insert(fastrand::usize(..=messages.len()), Message::poison(self.seed));
+            }
+            Kind::Covered if fastrand::u8(..3) == 0 => return None,
+            Kind::Covered => return Some(message.with_fixed_group(self.seed)),
+            Kind::Batch | Kind::Each | Kind::Payment | Kind::Consecutive | Kind::KeylessConsecutive => {}
+        }
+        Some(messages)
+    }
+
+    async fn call_single(&self, message: &Message) -> sqlx::Result<Outcome<u32>> {
         let Self { pool, log, .. } = self;
-        let first = &messages[0];
-        let outcomes = match kind {
-            Kind::Single => vec![self.maybe_cancel(handlers::transfer(pool, first, log)).await?],
-            Kind::Sequence => vec![self.maybe_cancel(handlers::in_order(pool, first, log)).await?],
-            Kind::Join => vec![self.join(first).await?],
-            Kind::Each => self.maybe_cancel(handlers::each(pool, messages.to_vec(), log)).await?.outcomes,
-            Kind::Covered if messages.len() == 1 => vec![self.maybe_cancel(handlers::covered(pool, first, log)).await?],
-            Kind::Covered => return self.maybe_cancel(handlers::covered_batch(pool, messages, log)).await,
-            Kind::Batch => return self.maybe_cancel(handlers::transfer_batch(pool, messages, log)).await,
-            Kind::SequenceBatch => return self.maybe_cancel(handlers::in_order_batch(pool, messages, log)).await,
+        match message.kind() {
+            Kind::Single => self.maybe_cancel(handlers::transfer(pool, message, log)).await,
+            Kind::Sequence => self.maybe_cancel(handlers::in_order(pool, message, log)).await,
+            Kind::Covered => self.maybe_cancel(handlers::covered(pool, message, log)).await,
+            Kind::Payment => self.maybe_cancel(handlers::pay(pool, message, log)).await,
+            Kind::Consecutive => self.maybe_cancel(handlers::consecutive(pool, message, log)).await,
+            Kind::KeylessConsecutive => self.maybe_cancel(handlers::keyless(pool, message, log)).await,
+            Kind::Join | Kind::JoinedPayment | Kind::JoinedConsecutive => self.join(message).await,
+            Kind::Each | Kind::Batch | Kind::SequenceBatch => unreachable!("this kind arrives only in batches"),
+        }
+    }
+
+    async fn call_batch(&self, kind: Kind, messages: &[Message]) -> sqlx::Result<Vec<sqlx::Result<Ack>>> {
+        let Self { pool, log, .. } = self;
+        let results = match kind {
+            Kind::Each => {
+                let outcomes = handlers::each(pool, messages.to_vec(), log).await?.outcomes;
+                return Ok(outcomes.iter().map(|outcome| Ok(Ack { outcome: outcome.as_str(), value: None })).collect());
+            }
+            Kind::Batch => handlers::transfer_batch(pool, messages, log).await?,
+            Kind::SequenceBatch => handlers::in_order_batch(pool, messages, log).await?,
+            Kind::Covered => handlers::covered_batch(pool, messages, log).await?,
+            Kind::Payment => handlers::pay_batch(pool, messages, log).await?,
+            Kind::Consecutive => handlers::consecutive_batch(pool, messages, log).await?,
+            Kind::KeylessConsecutive => handlers::keyless_batch(pool, messages, log).await?,
+            _ => unreachable!("this kind arrives only singly"),
         };
-        Ok(outcomes.into_iter().map(Ok).collect())
+        Ok(results.into_iter().map(|result| result.map(Ack::from)).collect())
     }
 
     /// Runs the handler in a transaction that has already written a row, and commits even if the handler failed.
-    async fn join(&self, message: &Message) -> sqlx::Result<Outcome<()>> {
+    async fn join(&self, message: &Message) -> sqlx::Result<Outcome<u32>> {
         let call = fastrand::i64(0..);
         let mut tx = self.pool.begin().await?;
         DB::run_sql(&mut tx, format!("INSERT INTO callers VALUES ({call})")).await?;
-        let result = self.maybe_cancel(handlers::joined(&mut tx, message, self.log)).await;
+        let result = match message.kind() {
+            Kind::JoinedPayment => self.maybe_cancel(handlers::pay_joined(&mut tx, message, self.log)).await,
+            Kind::JoinedConsecutive => {
+                self.maybe_cancel(handlers::consecutive_joined(&mut tx, message, self.log)).await
+            }
+            _ => self.maybe_cancel(handlers::joined(&mut tx, message, self.log)).await,
+        };
         let is_usable = match &result {
             Ok(_) | Err(sqlx::Error::RowNotFound) => true,
-            Err(error) => matches!(Error::find(error), Some(Error::InProgress { .. })),
+            Err(error) => matches!(
+                Error::find(error),
+                Some(
+                    Error::InProgress { .. }
+                        | Error::FingerprintMismatch { .. }
+                        | Error::Expired { .. }
+                        | Error::SequenceGap { .. }
+                )
+            ),
         };
         // Some callers roll back after a success, which must undo the claim too.
         if !is_usable || fastrand::u8(..10) == 0 {

@@ -41,6 +41,7 @@ pub(crate) async fn run_round(engine: &str, seed: u32, log_path: &str) {
     if let Some(proxy) = &round.proxy {
         proxy.reset();
     }
+    round.log.write('-', "drain");
     let status = round.start_consumer(Phase::Drain).wait().await.expect("cannot wait for the consumer");
     if !status.success() {
         round.log.write('-', format!("unexpected-exit {status}"));

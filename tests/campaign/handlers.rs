@@ -1,4 +1,6 @@
-//! One handler body under each of the attribute's delivery modes, and one that depends on what it reads.
+//! One handler body under each of the attribute's delivery modes and options, and one that depends on what it reads.
+//!
+//! A body returns a random number that identifies its run, and records the same number with its effect.
 
 use std::time::Duration;
 
@@ -7,7 +9,7 @@ use sqlx::{AssertSqlSafe, Executor, FromRow, Transaction};
 use tokio::time::sleep;
 
 use crate::log::Log;
-use crate::message::{Kind, Message};
+use crate::message::Message;
 
 /// Runs SQL on any database, so that callers need not repeat sqlx's `Executor` bound.
 pub(crate) trait Backend: Database {
@@ -32,10 +34,10 @@ where
 }
 
 /// Moves money, locking the accounts in an order that causes deadlocks. One run in 25 fails after its writes.
-async fn apply<DB: Backend>(tx: &mut Transaction<'_, DB>, message: &Message, log: &Log) -> sqlx::Result<()> {
+async fn apply<DB: Backend>(tx: &mut Transaction<'_, DB>, message: &Message, log: &Log) -> sqlx::Result<u32> {
     let Message { id, payer, payee, cents } = message;
     // On MySQL, a joined handler must return its errors: after an ignored deadlock, its statements would autocommit.
-    let must_return_errors = DB::NAME == "MySQL" && matches!(message.kind(), Kind::Join);
+    let must_return_errors = DB::NAME == "MySQL" && message.kind().is_joined();
     let ignores_errors = message.ignores_errors() && !must_return_errors;
     let run = fastrand::u32(..);
     log.write(id, format!("run {run}"));
@@ -58,7 +60,7 @@ async fn apply<DB: Backend>(tx: &mut Transaction<'_, DB>, message: &Message, log
         // A database error, which on PostgreSQL also aborts the transaction.
         DB::run_sql(tx, "INSERT INTO accounts VALUES (-1, NULL)".to_owned()).await?;
     }
-    if message.is_poison() || fastrand::u8(..25) == 0 { Err(sqlx::Error::RowNotFound) } else { Ok(()) }
+    if message.is_poison() || fastrand::u8(..25) == 0 { Err(sqlx::Error::RowNotFound) } else { Ok(run) }
 }
 
 #[idempotent(key = "{message.id}", retention = "1h", batch(name = "transfer_batch", over = "message"))]
@@ -66,7 +68,7 @@ pub(crate) async fn transfer<DB: Backend>(
     tx: &mut Transaction<'_, DB>,
     message: &Message,
     log: &Log,
-) -> sqlx::Result<()> {
+) -> sqlx::Result<u32> {
     apply(tx, message, log).await
 }
 
@@ -80,7 +82,7 @@ pub(crate) async fn in_order<DB: Backend>(
     tx: &mut Transaction<'_, DB>,
     message: &Message,
     log: &Log,
-) -> sqlx::Result<()> {
+) -> sqlx::Result<u32> {
     apply(tx, message, log).await
 }
 
@@ -101,7 +103,80 @@ pub(crate) async fn joined<DB: Backend>(
     tx: &mut Transaction<'_, DB>,
     message: &Message,
     log: &Log,
-) -> sqlx::Result<()> {
+) -> sqlx::Result<u32> {
+    apply(tx, message, log).await
+}
+
+#[idempotent(
+    key = "{message.id}",
+    retention = "1h",
+    sender = "{message.payer}",
+    fingerprint = "{message.payee}:{message.cents}",
+    occurred_at = "message.created()",
+    replay,
+    batch(name = "pay_batch", over = "message")
+)]
+pub(crate) async fn pay<DB: Backend>(tx: &mut Transaction<'_, DB>, message: &Message, log: &Log) -> sqlx::Result<u32> {
+    apply(tx, message, log).await
+}
+
+#[idempotent(
+    key = "{message.id}",
+    retention = "1h",
+    sender = "{message.payer}",
+    fingerprint = "{message.payee}:{message.cents}",
+    occurred_at = "message.created()",
+    replay,
+    join
+)]
+pub(crate) async fn pay_joined<DB: Backend>(
+    tx: &mut Transaction<'_, DB>,
+    message: &Message,
+    log: &Log,
+) -> sqlx::Result<u32> {
+    apply(tx, message, log).await
+}
+
+#[idempotent(
+    key = "{message.id}",
+    retention = "1h",
+    fingerprint = "{message.payee}:{message.cents}",
+    occurred_at = "message.created()",
+    replay,
+    sequence(entity = "{message.entity()}", number = "message.number()", consecutive_from = 1),
+    batch(name = "consecutive_batch", over = "message")
+)]
+pub(crate) async fn consecutive<DB: Backend>(
+    tx: &mut Transaction<'_, DB>,
+    message: &Message,
+    log: &Log,
+) -> sqlx::Result<u32> {
+    apply(tx, message, log).await
+}
+
+#[idempotent(
+    sequence(entity = "{message.entity()}", number = "message.number()", consecutive_from = 1),
+    batch(name = "keyless_batch", over = "message")
+)]
+pub(crate) async fn keyless<DB: Backend>(
+    tx: &mut Transaction<'_, DB>,
+    message: &Message,
+    log: &Log,
+) -> sqlx::Result<u32> {
+    apply(tx, message, log).await
+}
+
+#[idempotent(
+    key = "{message.id}",
+    retention = "1h",
+    sequence(entity = "{message.entity()}", number = "message.number()", consecutive_from = 1),
+    join
+)]
+pub(crate) async fn consecutive_joined<DB: Backend>(
+    tx: &mut Transaction<'_, DB>,
+    message: &Message,
+    log: &Log,
+) -> sqlx::Result<u32> {
     apply(tx, message, log).await
 }
 
@@ -113,7 +188,7 @@ pub(crate) async fn covered<DB: Backend>(
     tx: &mut Transaction<'_, DB>,
     message: &Message,
     log: &Log,
-) -> sqlx::Result<()> {
+) -> sqlx::Result<u32> {
     let Message { id, payer, payee, cents } = *message;
     let run = fastrand::u32(..);
     log.write(id, format!("run {run}"));
@@ -130,5 +205,5 @@ pub(crate) async fn covered<DB: Backend>(
     DB::run_sql(tx, format!("INSERT INTO ledger (message, account, cents, balance_read) VALUES {rows}")).await?;
     let effect = format!("({run}, {id}, {payer}, {payee}, 0)");
     DB::run_sql(tx, format!("INSERT INTO effects (run, message, payer, payee, cents) VALUES {effect}")).await?;
-    if fastrand::u8(..25) == 0 { Err(sqlx::Error::RowNotFound) } else { Ok(()) }
+    if fastrand::u8(..25) == 0 { Err(sqlx::Error::RowNotFound) } else { Ok(run) }
 }

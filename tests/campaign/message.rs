@@ -1,9 +1,16 @@
-//! The messages of a round. `checker.py` repeats the rules that derive a message's kind from its id.
+//! The messages of a round. `checker.py` repeats the rules that derive a message's kind, entity and number from its id.
+
+use std::env;
 
 use fastrand::Rng;
+use idempotent_runtime::UnixSeconds;
 
 pub(crate) const MESSAGES: u32 = 1000;
-pub(crate) const KINDS: u32 = 7;
+pub(crate) const KINDS: u32 = 12;
+/// The first id of the events that are past the retention. Adding it to an id keeps the kind.
+const FIRST_EXPIRED: u32 = KINDS * MESSAGES;
+/// How many entities each consecutive kind has.
+const ENTITIES: u32 = 3;
 
 /// How a message is delivered.
 #[derive(Clone, Copy)]
@@ -16,6 +23,21 @@ pub(crate) enum Kind {
     Join,
     /// A transfer that happens only if the ledger covers it. It arrives both singly and in batches.
     Covered,
+    /// With `replay`, `fingerprint` and `occurred_at`, singly and in batches.
+    Payment,
+    JoinedPayment,
+    /// With those three options and `consecutive_from`, singly and in batches.
+    Consecutive,
+    /// With `consecutive_from` alone, singly and in batches.
+    KeylessConsecutive,
+    /// With `key` and `consecutive_from`.
+    JoinedConsecutive,
+}
+
+impl Kind {
+    pub(crate) fn is_joined(self) -> bool {
+        matches!(self, Self::Join | Self::JoinedPayment | Self::JoinedConsecutive)
+    }
 }
 
 /// A transfer between two of eight accounts.
@@ -39,7 +61,46 @@ impl Message {
     }
 
     pub(crate) fn is_poison(&self) -> bool {
-        self.id >= MESSAGES
+        (MESSAGES..FIRST_EXPIRED).contains(&self.id)
+    }
+
+    /// Sometimes replaces the message with an event that is too old, or with another amount under the same key, if its
+    /// handler must notice that. The two amounts race, and the one that commits is the original.
+    pub(crate) fn maybe_alter(self) -> Self {
+        match (self.kind(), fastrand::u8(..10)) {
+            (Kind::Payment | Kind::JoinedPayment, 0) => Self { id: FIRST_EXPIRED + self.id, ..self },
+            (Kind::Payment | Kind::JoinedPayment | Kind::Consecutive, 1 | 2) => {
+                Self { cents: self.cents + 100, ..self }
+            }
+            _ => self,
+        }
+    }
+
+    /// Dates a message up to 50 minutes before the round, and an expired one two hours before, which is past the retention
+    /// even while the database's clock is behind. One message in five has no date, like a request to an HTTP endpoint.
+    pub(crate) fn created(&self) -> Option<UnixSeconds> {
+        let minutes = match self.id {
+            FIRST_EXPIRED.. => 120,
+            id if id.is_multiple_of(5) => return None,
+            id => id % 51,
+        };
+        // On SQLite, this process's own clock is the one that steps.
+        let start: i64 = env::var("ROUND_START").expect("no start time").parse().expect("invalid start time");
+        Some(UnixSeconds(start - 60 * i64::from(minutes)))
+    }
+
+    /// Returns the entity of a consecutive message, which is the id of the entity's first message.
+    pub(crate) fn entity(&self) -> u32 {
+        self.id % (KINDS * ENTITIES)
+    }
+
+    pub(crate) fn number(&self) -> u32 {
+        self.id / (KINDS * ENTITIES) + 1
+    }
+
+    /// Returns the id of another message of the same entity.
+    pub(crate) fn id_of_number(&self, number: u32) -> u32 {
+        self.entity() + (number - 1) * KINDS * ENTITIES
     }
 
     /// Whether the handler ignores statement errors, as careless code does. True for half of each kind.
@@ -55,7 +116,12 @@ impl Message {
             3 => Kind::Batch,
             4 => Kind::SequenceBatch,
             5 => Kind::Join,
-            _ => Kind::Covered,
+            6 => Kind::Covered,
+            7 => Kind::Payment,
+            8 => Kind::JoinedPayment,
+            9 => Kind::Consecutive,
+            10 => Kind::KeylessConsecutive,
+            _ => Kind::JoinedConsecutive,
         }
     }
 

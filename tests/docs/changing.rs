@@ -152,6 +152,7 @@ async fn the_table_says_what_happens_to_earlier_messages() {
         ("a type with other text", message(), claim("shop", b"42"), "processed"),
         ("the key's template", message(), claim("shop", template("order:{id}")), "processed"),
         ("a sender", message(), message().sender("stripe"), "processed"),
+        ("a sequence for the key", message(), ordered("a"), "processed"),
         ("another timestamp", at(UnixSeconds(2)), Claim::in_sequence("shop", "a", UnixMillis(1999)).unwrap(), "stale"),
         ("an older timestamp for an integer", ordered("a"), at(UnixSeconds(1000)), "processed"),
         ("a newer integer for a timestamp", at(UnixSeconds(1000)), ordered("a"), "stale"),

@@ -10,6 +10,7 @@ macro_rules! include_page {
 // The testing page refers to the reader's crate by this name.
 extern crate self as my_service;
 
+mod audit;
 mod changing;
 mod errors;
 mod fixture;

@@ -39,6 +39,8 @@ struct State {
     redirect: Option<String>,
     /// What to replace in requests, and with what.
     rewrites: Vec<(String, String)>,
+    /// What the clients have sent, if that is being recorded.
+    sent_bytes: Option<Vec<u8>>,
 }
 
 impl Proxy {
@@ -98,6 +100,12 @@ impl Proxy {
     #[must_use]
     pub fn round_trips(&self) -> usize {
         lock(&self.state).round_trips
+    }
+
+    /// Returns what the clients have sent since the last call. The first call starts the recording.
+    #[must_use]
+    pub fn take_sent_bytes(&self) -> Vec<u8> {
+        lock(&self.state).sent_bytes.replace(Vec::new()).unwrap_or_default()
     }
 
     /// Returns whether a cut is still pending.
@@ -167,6 +175,9 @@ async fn relay(mut client: TcpStream, server: String, state: Arc<Mutex<State>>) 
             state.round_trips += usize::from(is_request && answered);
             if is_request {
                 state.rewrite(chunk);
+                if let Some(sent_bytes) = &mut state.sent_bytes {
+                    sent_bytes.extend_from_slice(chunk);
+                }
             }
             state.cut_at(chunk, is_request)
         };

@@ -16,7 +16,7 @@ env:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 75
     env:
       RUSTUP_TOOLCHAIN: stable
     steps:
@@ -31,6 +31,8 @@ jobs:
           # Otherwise cargo would pass over releases that need a newer Rust than the library's minimum.
           CARGO_RESOLVER_INCOMPATIBLE_RUST_VERSIONS: allow
       - run: ./tests/run
+      - run: sudo apt-get install -y faketime iproute2
+      - run: ./tests/campaign/run --minutes 10
       - run: cargo install --locked cargo-deny
       - run: cargo deny check
 

@@ -47,7 +47,7 @@ async fn assert_warns_once(pool: &PgPool, new_schema: &str, old_schema: &str) {
     log::start();
     try_join_all([pool; 3].map(migrate)).await.unwrap();
     assert_eq!(warnings().len(), 1, "{}", log::text());
-    let (new, old) = (format!("in schema {new_schema:?}"), format!("tables: {old_schema:?}."));
+    let (new, old) = (format!("in schema {new_schema:?}"), format!("are in [{old_schema:?}]"));
     assert!(log::has_line(&["WARN", &new, &old, "will run again", "guide::operating"]), "{}", log::text());
     assert_is_quiet(pool).await;
 }
@@ -123,18 +123,29 @@ async fn a_login_that_may_not_create_tables_is_warned_before_it_fails() {
 }
 
 #[tokio::test]
-async fn migrate_in_is_quiet_and_a_warning_names_ten_of_its_schemas() {
+async fn a_search_that_fails_does_not_stop_the_start() {
+    let db = Db::empty().await;
+    let proxy = servers::Proxy::start(db.database.url()).await;
+    proxy.rewrite("ORDER BY nspname", "ORDER BY unknown");
+    log::start();
+    migrate(&PgPool::connect(proxy.url()).await.unwrap()).await.unwrap();
+    assert!(log::has_line(&["WARN", "cannot look for tables in other schemas"]));
+    assert_eq!(plain(&db.pool, "new").await.unwrap(), Outcome::Processed(()));
+}
+
+#[tokio::test]
+async fn migrate_in_is_quiet_and_a_warning_names_all_of_its_schemas() {
     let db = Db::empty().await;
     log::start();
-    for tenant in 'a'..='l' {
-        migrate_in(&db.pool, &tenant.to_string()).await.unwrap();
+    for tenant in ["b", "a"] {
+        migrate_in(&db.pool, tenant).await.unwrap();
     }
     assert_eq!(warnings(), [""; 0]);
-    assert!(log::has_line(&["INFO", "creating the tables", r#"schema="l""#]));
+    assert!(log::has_line(&["INFO", "creating the tables", r#"schema="a""#]));
 
     migrate(&db.pool).await.unwrap();
     assert_eq!(warnings().len(), 1);
-    assert!(log::has_line(&[r#"tables: "a", "b""#, r#""j", and 2 more."#]), "{}", log::text());
+    assert!(log::has_line(&[r#"are in ["a", "b"]"#]), "{}", log::text());
 }
 
 #[tokio::test]

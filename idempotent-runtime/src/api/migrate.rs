@@ -20,8 +20,6 @@ use crate::store::timeout::with_timeout;
 const CONTENTION_TIMEOUT: Duration = Duration::from_mins(10);
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(20);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
-/// A database can have thousands of tenants, whose names would not fit a line of the log.
-const MAX_LOGGED_SCHEMAS: usize = 10;
 
 /// Creates the tables `processed_messages` and `processed_messages_positions`, or upgrades them in place.
 ///
@@ -160,7 +158,8 @@ async fn try_migrate<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) -> sql
         return Ok(());
     }
 
-    match run_migration(pool, schema).await {
+    let warning = if schema.is_none() { hidden_tables_warning(pool, &tables).await } else { None };
+    match run_migration(pool, schema, warning.as_deref()).await {
         // Only the index is missing, and deliveries do not need it.
         Err(sqlx::Error::Database(error)) if tables.are_current() => {
             tracing::warn!(
@@ -180,12 +179,14 @@ async fn try_migrate<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) -> sql
     }
 }
 
-async fn run_migration<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) -> sqlx::Result<()> {
+/// Logs `warning` if this call, and not a concurrent one, turns out to create the tables.
+async fn run_migration<DB: Database>(pool: &Pool<DB>, schema: Option<&str>, warning: Option<&str>) -> sqlx::Result<()> {
     let mut guard = ConnectionGuard::acquire(pool).await?;
     let server = with_timeout(DB::identify(guard.connection())).await?;
     let session =
         with_timeout(fetch_text::<DB>(guard.connection(), &DB::begin_migration(server))).await?.concat().pop();
-    let applied = while_active(pool, session, apply_and_commit::<DB>(guard.connection(), server, schema)).await;
+    let applied =
+        while_active(pool, session, apply_and_commit::<DB>(guard.connection(), server, schema, warning)).await;
     guard.finish(applied).await
 }
 
@@ -193,6 +194,7 @@ async fn apply_and_commit<DB: Database>(
     connection: &mut DB::Connection,
     server: Server,
     schema: Option<&str>,
+    warning: Option<&str>,
 ) -> sqlx::Result<()> {
     if let Some(schema) = schema {
         DB::create_schema(connection, schema).await?;
@@ -205,8 +207,8 @@ async fn apply_and_commit<DB: Database>(
         if let Some(mismatch) = tables.schema_mismatch() {
             DB::use_schema(connection, &mismatch.table_schema).await?;
         }
-        if schema.is_none() {
-            warn_about_hidden_tables::<DB>(connection, &tables).await?;
+        if let Some(warning) = warning {
+            tracing::warn!("{warning}");
         }
         tracing::info!(schema, "creating the tables");
         execute::<DB>(connection, DB::CREATE_TABLES).await?;
@@ -221,27 +223,24 @@ async fn apply_and_commit<DB: Database>(
     execute::<DB>(connection, &DB::end_migration(server)).await
 }
 
-/// Warns if another schema has a table that is about to be created. It may be another service's, so this is no error.
-async fn warn_about_hidden_tables<DB: Database>(connection: &mut DB::Connection, tables: &Tables) -> sqlx::Result<()> {
-    let Some(sql) = DB::DESCRIBE_OTHER_SCHEMAS else { return Ok(()) };
-    let rows = fetch_text::<DB>(connection, sql).await?;
-    let hidden = rows.chunk_by(|a, b| a[3] == b[3]).filter(|rows| tables.would_hide(rows));
-    let mut other_schemas: Vec<_> = hidden.map(|rows| format!("{:?}", rows[0][3])).collect();
-    if other_schemas.len() > MAX_LOGGED_SCHEMAS {
-        let rest = other_schemas.split_off(MAX_LOGGED_SCHEMAS);
-        other_schemas.push(format!("and {} more", rest.len()));
-    }
-    if !other_schemas.is_empty() {
-        let current_schema = &rows[0][4];
-        tracing::warn!(
-            "creating empty tables in schema {current_schema:?}, although another schema already has this library's \
-             tables: {}. If those are this service's, its old messages will run again: stop it, and follow \"New tables \
-             hide the old ones\" in the runbook, `idempotent_runtime::guide::operating`. A new service or tenant needs \
-             no repair",
-            other_schemas.join(", ")
-        );
-    }
-    Ok(())
+/// Returns a warning if another schema has a table that is missing here. It may be another service's, so this never fails.
+///
+/// Beside thousands of schemas the query is slow, so it runs before the migration takes its lock.
+async fn hidden_tables_warning<DB: Database>(pool: &Pool<DB>, tables: &Tables) -> Option<String> {
+    let sql = DB::DESCRIBE_OTHER_SCHEMAS.filter(|_| tables.any(&TableState::Missing))?.to_owned();
+    let rows = read(pool, async move |connection| fetch_text::<DB>(connection, &sql).await).await;
+    let rows = rows.inspect_err(|error| tracing::warn!(%error, "cannot look for tables in other schemas")).ok()?;
+    let hidden: Vec<_> = rows.chunk_by(|a, b| a[3] == b[3]).filter(|rows| tables.would_hide(rows)).collect();
+    let current_schema = &hidden.first()?[0][4];
+    let new_schema = tables.schema_mismatch().map_or(current_schema, |mismatch| &mismatch.table_schema);
+    // The list comes last, because a log may cut off a long line.
+    let other_schemas: Vec<_> = hidden.iter().map(|rows| &rows[0][3]).collect();
+    Some(format!(
+        "creating empty tables in schema {new_schema:?}, although another schema already has this library's. If those \
+         are this service's, its old messages will run again: stop it, and follow \"New tables hide the old ones\" in \
+         the runbook, `idempotent_runtime::guide::operating`. A new service or tenant needs no repair. The existing \
+         tables are in {other_schemas:?}"
+    ))
 }
 
 /// Finds the tables, and fails if either is foreign. The connection must be in a transaction if `schema` is given.

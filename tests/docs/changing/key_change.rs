@@ -96,7 +96,9 @@ async fn dated_by_old_key(tx: &mut PgTransaction<'_>, id: &str, created: UnixSec
 
 #[tokio::test]
 async fn with_occurred_at_on_both_only_a_message_beyond_the_retention_is_rejected() {
-    assert!(page("changing").contains("`retention`, `occurred_at` and every other option | Copy them here | Unchanged"));
+    assert!(
+        page("changing").contains("`retention`, `occurred_at` and every other option | Copy them here | Unchanged")
+    );
     let db = Fixture::new().await;
     run(&db.app, claim("dated.old", "known")).await.unwrap();
 

@@ -74,6 +74,18 @@ async fn a_long_wait_outlasts_the_default() {
     assert_eq!(outcome.unwrap(), Outcome::Duplicate);
 }
 
+#[tokio::test]
+async fn a_delivery_runs_once_the_holder_rolls_back() {
+    let world = World::new().await;
+    let holder = hold(&world, &["m"]).await;
+    let claim = claim("m").wait(Duration::MAX);
+    let mut delivery = Box::pin(deliver(&world.pool, &claim, async |tx| record(tx, "m").await));
+    tokio::time::timeout(Duration::from_millis(500), &mut delivery).await.expect_err("the delivery should wait");
+    holder.rollback().await.unwrap();
+    assert_eq!(delivery.await.unwrap(), Outcome::Processed(()));
+    assert_eq!((world.effects().await, world.claims().await), (1, 1));
+}
+
 /// If the second had a wait of its own after the first has given up, it would see the holder commit.
 #[tokio::test]
 async fn duplicates_of_a_held_message_give_up_together() {

@@ -1,4 +1,4 @@
-//! One handler body under each of the attribute's delivery modes and options, and one that depends on what it reads.
+//! One handler body under each of the attribute's delivery modes, with several options, and one that depends on what it reads.
 //!
 //! A body returns a random number that identifies its run, and records the same number with its effect.
 

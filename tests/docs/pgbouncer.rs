@@ -5,7 +5,7 @@ use servers::Server;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection as _, Executor as _, PgConnection, PgPool, SqlStr};
 
-use crate::fixture::Fixture;
+use crate::fixture::{Fixture, page};
 
 const INSERT: &str = "INSERT INTO payments (cents) VALUES ($1)";
 
@@ -63,4 +63,19 @@ async fn in_session_mode_every_query_executes_its_own_statement() {
         sqlx::query(INSERT).bind(id).execute(&mut connection).await.unwrap();
     }
     assert_eq!(db.count("payments").await, 20);
+}
+
+#[tokio::test]
+async fn a_path_that_is_set_for_the_login_applies_behind_the_pooler() {
+    let page = page("upgrading");
+    let recipe = page.split('`').find(|code| code.starts_with("ALTER ROLE")).unwrap();
+    let db = Fixture::new().await;
+    db.execute("CREATE SCHEMA billing").await;
+    db.execute(&recipe.replace("billing_2", "CURRENT_USER")).await;
+
+    let pgbouncer = Server::pgbouncer(&db.database).await;
+    let pool = PgPool::connect(pgbouncer.url()).await.unwrap();
+    let mut tx = pool.begin().await.unwrap();
+    let schema: String = sqlx::query_scalar("SELECT current_schema()::text").fetch_one(&mut *tx).await.unwrap();
+    assert_eq!(schema, "billing");
 }

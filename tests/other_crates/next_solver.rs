@@ -61,7 +61,7 @@ const CALLS: [&str; 9] = [
     r#"position_of(pool, "", "", 1)"#,
 ];
 
-/// These may reach two functions fewer. What remains of their depth wraps the user's body, which need not be `Send`.
+/// These may reach two functions fewer. A future that holds the user's body cannot be erased, as it need not be `Send`.
 const BATCH_CALLS: [&str; 2] = ["batch(pool, &[1])", "replayed_batch(pool, &[1])"];
 
 /// Checks a crate that spawns `call` behind `depth` instrumented functions. Returns `false` if the solver overflows.
@@ -101,7 +101,7 @@ fn calls_nest_as_deeply_as_hand_written_sqlx() {
         let depths = (3..=10).take_while(|depth| compiles(&project, database, HAND_WRITTEN, *depth));
         let depth = depths.last().expect("hand-written sqlx should compile");
         if cfg!(snapshot_rust) {
-            assert!(depth < 10, "nothing overflows, so the next solver is not in use");
+            assert!(depth < 10, "nothing overflows, so the comparison would show nothing");
         }
         let mut calls = Vec::from(CALLS.map(|call| (call, depth)));
         calls.extend(BATCH_CALLS.map(|call| (call, depth - 2)));

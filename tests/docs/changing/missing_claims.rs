@@ -90,6 +90,24 @@ async fn letting_ties_run_keeps_the_claims_of_a_handler_that_had_a_key() {
 }
 
 #[tokio::test]
+async fn repeating_the_steps_for_ties_covers_the_ties_that_have_run() {
+    let db = Fixture::new().await;
+    let ids = ["first", "tie"];
+    let deliver_both = async || {
+        for id in ids {
+            pay(&db.app, order(id).sequence(7, 1).ties(Ties::Run)).await;
+        }
+    };
+    deliver_both().await;
+    let_days_pass(&db, 8).await;
+
+    let imports_all = says(&page("changing"), &["every applied message that has its entity's latest number"]);
+    import(&db, if imports_all { &ids } else { &ids[1..] }).await;
+    deliver_both().await;
+    assert_eq!(db.count("payments").await, 2);
+}
+
+#[tokio::test]
 async fn moving_a_tenant_delivers_nothing_to_its_empty_tables() {
     let [.., grant_schema] = recipes::<4>("tenants");
     let [.., copy, _, _] = recipes::<22>("operating");

@@ -72,7 +72,8 @@ pub enum Error {
         index: usize,
     },
     /// The transaction ended or was aborted before the handler returned. The handler lost a deadlock, ignored a failed
-    /// statement on PostgreSQL, cancelled a nested `begin()` or a joined delivery, or ended the transaction itself.
+    /// statement on PostgreSQL, cancelled a nested `begin()` or a joined delivery, left a `COPY` unfinished under `join`,
+    /// or ended the transaction itself.
     ///
     /// It is a dead letter if the claim was kept, or if the handler returned `Ok` and its later writes
     /// [may have committed](crate::guide::errors#errors-that-are-reported-only-once). The variant does not show the latter, so
@@ -80,7 +81,7 @@ pub enum Error {
     ///
     /// With [`join`](crate::join), the caller must not commit. It also gets this error if the connection was lost, and
     /// [`is_transient`](crate::is_transient) tells such an outage from a mistake of the handler.
-    #[error("the transaction of `{consumer}` ended or was aborted before the handler returned, or held a cancelled `join`; {}", if *claim_kept {
+    #[error("the transaction of `{consumer}` ended or was aborted before the handler returned, or held a cancelled `join` or an unfinished `COPY`; {}", if *claim_kept {
         "a redelivery would be skipped, so check which of the handler's writes were committed"
     } else {
         "statements after the end may have autocommitted without a claim"

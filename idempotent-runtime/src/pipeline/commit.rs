@@ -115,18 +115,20 @@ impl<DB: Store> Claimed<'_, DB> {
             execute_checked::<DB>(&mut self.transaction, DB::RESET_TRANSACTION).await?;
             claim_was_committed::<DB>(&mut self.transaction, delivery, verdict).await
         };
-        match with_timeout(inspect).await {
-            Ok(false) | Err(_) if is_outlived => Err(LossKind::Outlived.error(delivery.consumer())),
-            was_committed => reject_committed(delivery.consumer(), was_committed),
-        }
+        reject_committed(delivery.consumer(), with_timeout(inspect).await, is_outlived)
     }
 }
 
-/// Turns the answer of [`claim_was_committed`] into an error, unless a redelivery would run.
-pub(crate) fn reject_committed(consumer: &'static str, was_committed: sqlx::Result<bool>) -> sqlx::Result<()> {
+/// Turns the answer of [`claim_was_committed`] into an error, unless a redelivery would run and repeat nothing.
+pub(crate) fn reject_committed(
+    consumer: &'static str,
+    was_committed: sqlx::Result<bool>,
+    is_outlived: bool,
+) -> sqlx::Result<()> {
     match was_committed {
-        Ok(false) => Ok(()),
         Ok(true) => Err(Error::TransactionLost { consumer, claim_kept: true }.into()),
+        _ if is_outlived => Err(LossKind::Outlived.error(consumer)),
+        Ok(false) => Ok(()),
         Err(source) => Err(Error::CommitUnknown { consumer, source }.into()),
     }
 }

@@ -26,7 +26,9 @@ pub(super) fn has_outlived<DB: Store>(
         // The library's own statement may have ended the transaction, after the handler had returned.
         let ended_later = DB::ERROR_CAN_END_TRANSACTION
             && matches!(earlier.map(DB::classify), Some(ErrorClass::Conflict | ErrorClass::Refused));
-        DB::is_sentinel_missing(error) && !is_autocommit_off && !ended_later
+        // An aborted transaction is still open, and holds the later writes.
+        let has_ended = DB::is_sentinel_missing(error) && DB::classify(error) != ErrorClass::TransactionAborted;
+        has_ended && !is_autocommit_off && !ended_later
     };
     (could_commit && delivery.work.went_on) || frame.outermost().is_outlived.load(Ordering::Relaxed)
 }

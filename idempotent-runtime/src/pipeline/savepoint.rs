@@ -142,25 +142,22 @@ async fn release_or_roll_back<DB: Store>(
         join.settle();
         return result;
     };
-    let mut is_outlived = has_outlived::<DB>(delivery, is_in_transaction, &error, result.as_ref().err());
+    let is_outlived = has_outlived::<DB>(delivery, is_in_transaction, &error, result.as_ref().err());
     if !is_outlived && !DB::is_sentinel_missing(&error) {
         return Err(transaction_lost(delivery, join, &error));
     }
 
     log_early_end(connection, consumer);
     let was_committed = with_timeout(claim_was_committed::<DB>(connection, delivery, verdict)).await;
-    match &was_committed {
-        // Only the savepoint was gone. PostgreSQL has now aborted the transaction that holds the later writes.
-        Err(error) if DB::classify(error) == ErrorClass::TransactionAborted => is_outlived = false,
-        // The error about the savepoint may have been the reply to an earlier request.
-        Err(error) => discard_connection::<DB>(connection, join, error).await,
-        Ok(_) => {}
+    // On PostgreSQL, the missing savepoint has aborted the transaction, which fails that query. Any other error may be a
+    // late reply, and then so was the one about the savepoint.
+    if let Err(error) = &was_committed
+        && (DB::classify(error) != ErrorClass::TransactionAborted || DB::is_sentinel_missing(error))
+    {
+        discard_connection::<DB>(connection, join, error).await;
     }
-    if is_outlived && !matches!(was_committed, Ok(true)) {
-        join.outermost.is_outlived.store(true, Ordering::Relaxed);
-        return Err(LossKind::Outlived.error(consumer));
-    }
-    reject_committed(consumer, was_committed)?;
+    join.outermost.is_outlived.fetch_or(is_outlived, Ordering::Relaxed);
+    reject_committed(consumer, was_committed, is_outlived)?;
     // The library cannot inspect a handler's error, so where a deadlock would explain it, that is assumed.
     let is_deadlock = DB::DEADLOCK_ENDS_TRANSACTION && result.err().is_none_or(|error| is_transient(&error));
     let error = Error::TransactionLost { consumer, claim_kept: false };

@@ -1,9 +1,9 @@
 //! Payouts in a transaction that PostgreSQL has aborted.
 
-use idempotent_runtime::{join, join_replay};
+use idempotent_runtime::{deliver_each, join, join_replay};
 use sqlx::{Connection as _, Executor as _};
 
-use crate::suite::harness::{Tx, claim, deliver_to};
+use crate::suite::harness::{Tx, claim, deliver_to, drop_after};
 use crate::suite::payout::{assert_paid_once, assert_retried, bank, credit, pay_carelessly};
 
 const FAILING_AUDIT_ROW: &str = "INSERT INTO effects VALUES (NULL)";
@@ -28,6 +28,26 @@ async fn a_transaction_that_is_merely_aborted_is_retried() {
         Ok(())
     };
     assert_retried(&world, &deliver_to(&world.pool, "m", body).await.unwrap_err()).await;
+    let error = join(&mut world.pool.begin().await.unwrap(), &claim("m"), body).await.unwrap_err();
+    assert_retried(&world, &error).await;
+}
+
+/// sqlx rolls back to the savepoint that it has just released, and the library gets the error of that statement.
+#[tokio::test]
+async fn a_transaction_that_a_cancelled_commit_has_aborted_is_retried() {
+    let world = bank().await;
+    let body = async |tx: &mut Tx<'_>| {
+        loop {
+            let mut nested = tx.begin().await?;
+            nested.execute(credit(1)).await?;
+            if drop_after(1, nested.commit()).await.is_none() {
+                return Ok::<_, sqlx::Error>(());
+            }
+        }
+    };
+    assert_retried(&world, &deliver_to(&world.pool, "m", body).await.unwrap_err()).await;
+    let each = deliver_each(&world.pool, vec![(claim("m"), ())], async |tx, _| body(tx).await).await;
+    assert_retried(&world, &each.unwrap_err()).await;
     let error = join(&mut world.pool.begin().await.unwrap(), &claim("m"), body).await.unwrap_err();
     assert_retried(&world, &error).await;
 }

@@ -34,7 +34,7 @@ pub(super) async fn confirm_rollback<DB: Database>(pool: &Pool<DB>, abandoned: &
         }
     };
     in_flight.finish();
-    reject_committed(abandoned.consumer(), Ok(was_committed))
+    reject_committed(abandoned.consumer(), Ok(was_committed), false)
 }
 
 /// Returns whether the claims were committed. While the old session holds them, it fails with `InProgress`.

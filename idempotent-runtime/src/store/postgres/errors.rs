@@ -19,7 +19,8 @@ impl ErrorCodes for sqlx::Postgres {
             // undefined_table, undefined_column, no unique index for ON CONFLICT
             "42P01" | "42703" | "42P10" => ErrorClass::MissingTable,
             "25P01" => ErrorClass::NoTransaction,
-            "25P02" => ErrorClass::TransactionAborted,
+            // in_failed_sql_transaction; and a missing savepoint, which is only looked for in a transaction, and aborts it
+            "25P02" | "3B001" => ErrorClass::TransactionAborted,
             // raise_exception, and insufficient_privilege for a row and not the whole table
             "P0001" => ErrorClass::RowRejected,
             "42501" if error.routine() == Some("ExecWithCheckOptions") => ErrorClass::RowRejected,

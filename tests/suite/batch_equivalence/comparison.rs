@@ -138,7 +138,7 @@ impl Comparison {
             {
                 held_back.extend(message.entity);
             }
-            let is_contained = may_be_contained(batched) && is_lost(&result) && label(&result) == "dead letter";
+            let is_contained = message.has_stopped.take() && is_lost(&result) && label(&result) == "dead letter";
             expected.push(describe(if is_contained { batched } else { &result }));
         }
 

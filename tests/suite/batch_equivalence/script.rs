@@ -58,7 +58,8 @@ pub(super) struct Message {
     pub(super) runs: Cell<u32>,
     /// Makes the handler return `Ok` as soon as a nested `begin()` has failed.
     pub(super) stops_at_failed_begin: Cell<bool>,
-    has_stopped: Cell<bool>,
+    /// Whether its last run ended for that reason.
+    pub(super) has_stopped: Cell<bool>,
 }
 
 impl Message {
@@ -94,9 +95,10 @@ impl Message {
     /// Runs the steps. Returns the number of this run, followed by what the steps read.
     pub(super) async fn handle(&self, tx: &mut Tx<'_>) -> sqlx::Result<Vec<i64>> {
         self.runs.update(|runs| runs + 1);
+        self.has_stopped.set(false);
         let mut value = vec![self.runs.get().into()];
         let result = self.run_steps(tx, &self.steps, &mut value).await;
-        if self.has_stopped.take() { Ok(value) } else { result.map(|()| value) }
+        if self.has_stopped.get() { Ok(value) } else { result.map(|()| value) }
     }
 
     async fn run_steps(&self, tx: &mut Tx<'_>, steps: &[Step], value: &mut Vec<i64>) -> sqlx::Result<()> {

@@ -116,8 +116,8 @@ impl Claim {
 
     /// Sets the event's creation time, according to its producer.
     ///
-    /// A message that is older than the retention and has no claim fails with [`Error::Expired`], because it may have
-    /// been processed and its claim purged.
+    /// With a key, a message that is older than the retention and has no claim fails with [`Error::Expired`], because
+    /// it may have been processed and its claim purged.
     ///
     /// `time` is a [`Timestamp`](crate::Timestamp) or an `Option` of one. With the `json` feature, it can also be a
     /// `serde_json::Value` that holds Unix seconds or a date and time with a zone. `None` and `null` skip the age check;

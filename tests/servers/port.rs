@@ -1,13 +1,19 @@
 //! Chooses ports for private servers.
 
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener};
+use std::sync::Mutex;
 
-/// Returns a loopback port that is not in use.
+/// Returns a loopback port that is not in use, and that this process has not been given before.
 ///
-/// The port is below the ephemeral range, so the kernel cannot give it to an outgoing connection while a test has
-/// stopped its server.
+/// A port looks unused while its server is starting, or while a test has stopped it. So no port is returned twice, and
+/// all are below the ephemeral range, from which the kernel gives ports to outgoing connections.
 #[must_use]
 pub fn free_port() -> u16 {
+    static TRIED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    let is_new = |port| TRIED.lock().expect("an unpoisoned lock").insert(port);
     let mut candidates = std::iter::repeat_with(|| fastrand::u16(10_000..32_768)).take(100);
-    candidates.find(|&port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()).expect("no free port")
+    candidates
+        .find(|&port| is_new(port) && TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok())
+        .expect("no free port")
 }

@@ -126,7 +126,9 @@ END
     export RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS="+S 1 -noinput -sname tests@localhost -start_epmd false -dist_listen false -erl_epmd_port 1"
     exec "${IDEMPOTENT_TEST_RABBITMQ_SERVER:-/usr/lib/rabbitmq/bin/rabbitmq-server}"
 }
-ready() { grep -qi ":$(printf %04x "$port") 00000000:0000 0A" /proc/net/tcp; }
+# The port opens before the broker has finished starting. The log has this line once for each start.
+starts=0
+ready() { [ "$(grep -c 'Server startup complete' log)" -gt "$starts" ] && starts=$((starts + 1)); }
 "#,
 };
 

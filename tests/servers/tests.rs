@@ -1,11 +1,12 @@
 //! Tests for the test servers and the proxy.
 
+use std::collections::BTreeSet;
 use std::env;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use servers::{Cut, Database, Proxy, Server};
+use servers::{Cut, Database, Proxy, Server, free_port};
 use sqlx::{AnyConnection, Connection as _, Executor as _};
 
 async fn connect(url: &str) -> sqlx::Result<AnyConnection> {
@@ -22,6 +23,13 @@ async fn with_table(url: &str) -> AnyConnection {
 
 async fn rows(url: &str) -> usize {
     connect(url).await.unwrap().fetch_all("SELECT k FROM t").await.unwrap().len()
+}
+
+/// Among so many random ports, some would be equal.
+#[test]
+fn no_port_is_given_out_twice() {
+    let ports: BTreeSet<u16> = (0..1000).map(|_| free_port()).collect();
+    assert_eq!(ports.len(), 1000);
 }
 
 #[tokio::test]

@@ -16,7 +16,8 @@ struct RabbitMq {
 }
 
 async fn connect(broker: &Server) -> Channel {
-    let connection = Connection::connect(broker.url(), ConnectionProperties::default()).await.unwrap();
+    let connection = Connection::connect(broker.url(), ConnectionProperties::default()).await;
+    let connection = connection.unwrap_or_else(|error| panic!("{error}. The broker's log:\n{}", broker.log()));
     let channel = connection.create_channel().await.unwrap();
     channel.confirm_select(ConfirmSelectOptions::default()).await.unwrap();
     channel

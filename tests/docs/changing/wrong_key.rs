@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use idempotent_runtime::{Claim, Error, Outcome, Template, deliver, replay};
+use idempotent_runtime::{Claim, Error, Outcome, Template, deliver, join, replay};
 use sqlx::PgTransaction;
 
 use super::{Recipes, assert_expired, days_ago};
@@ -121,6 +121,47 @@ async fn undone_messages_run_again_behind_one_that_has_expired() {
         fulfil(&db, numbered(claim(&order), order), order).await.unwrap();
     }
     assert_eq!(effects(&db).await, ORDERS);
+}
+
+/// Like [`fulfil`] with a `sequence`, and calls a `join` handler that has a right key and a `sequence` of its own.
+async fn fulfil_and_invoice(db: &Fixture, key: i64, order: i64) {
+    let inner = Claim::new("billing.grant_credit", order).unwrap().sender("stripe").sequence("order-7", order);
+    let body = async |tx: &mut PgTransaction<'_>| {
+        let invoice = sqlx::query("INSERT INTO invoices (order_id) VALUES ($1::text)").bind(order);
+        join(tx, &inner, async |tx| invoice.execute(&mut **tx).await.map(drop)).await?;
+        sqlx::query("INSERT INTO payments (cents) VALUES ($1)").bind(order).execute(&mut **tx).await.map(drop)
+    };
+    deliver(&db.app, &claim(&key).sequence(7, order), body).await.unwrap();
+}
+
+#[tokio::test]
+async fn messages_after_a_skipped_one_run_again_with_their_join_handler() {
+    let db = Fixture::new().await;
+    for (key, order) in [(3, 3), (3, 4), (5, 5)] {
+        fulfil_and_invoice(&db, key, order).await;
+    }
+    assert_eq!(effects(&db).await, [3, 5]);
+
+    // Steps 1 and 3 of a rerun for order 5, with both positions moved back to before order 4.
+    let runbook = page("operating");
+    let rerun = code_blocks(runbook.split_once("## A processed message has to run again").unwrap().1, "sql");
+    let move_inner = rerun[0].replace("number - 1", "3");
+    let move_outer = move_inner
+        .replace("billing.grant_credit", "shop.fulfil")
+        .replace("stripe", "storefront")
+        .replace("order-7", "7");
+    db.execute(&move_outer).await;
+    db.execute(&move_inner).await;
+    db.execute(&rerun[1].replace("evt_123", "5")).await;
+    db.execute("DELETE FROM payments WHERE cents = 5; DELETE FROM invoices WHERE order_id = '5'").await;
+
+    replace_claims(&db).await;
+    for order in [4, 5, 3, 4, 5] {
+        fulfil_and_invoice(&db, order, order).await;
+    }
+    assert_eq!(effects(&db).await, [3, 4, 5]);
+    let invoices = sqlx::query_scalar::<_, String>("SELECT order_id FROM invoices ORDER BY 1").fetch_all(&db.app);
+    assert_eq!(invoices.await.unwrap(), ["3", "4", "5"]);
 }
 
 #[tokio::test]

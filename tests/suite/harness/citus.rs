@@ -6,11 +6,7 @@
 use std::{env, thread};
 
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection};
-use tokio::sync::Mutex;
 use url::Url;
-
-/// Adding a node rewrites its roles, which all databases share. Concurrent rewrites fail.
-static ADDING_NODE: Mutex<()> = Mutex::const_new(());
 
 /// Drops the database from every node when the test ends, because each copy occupies a background worker.
 pub(crate) struct DistributedDatabase {
@@ -42,7 +38,10 @@ impl DistributedDatabase {
             database.nodes.push(worker.clone());
             worker.set_path(name);
             execute(&worker, "CREATE EXTENSION IF NOT EXISTS citus").await.unwrap();
-            let _guard = ADDING_NODE.lock().await;
+            // Adding a node rewrites its roles, which all databases share, and concurrent rewrites fail. The lock is the
+            // server's, because some tests run in a process of their own.
+            let mut lock = PgConnection::connect(coordinator.as_str()).await.unwrap();
+            lock.execute("SELECT pg_advisory_lock(1)").await.unwrap();
             execute(&url, &format!("SELECT citus_add_node('{host}', {port})")).await.unwrap();
         }
         let distribute = "

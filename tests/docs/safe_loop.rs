@@ -116,7 +116,10 @@ mod mariadb {
             credit(&mut rival, 2).await.unwrap();
         }
         let close_the_cycle = async {
-            let waiting = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'UPDATE %id = 2'";
+            // `processlist` cannot tell: it can still show the rival's last statement, which has the same text.
+            let waiting = "
+                SELECT 1 FROM information_schema.global_status
+                WHERE variable_name = 'INNODB_ROW_LOCK_CURRENT_WAITS' AND variable_value > 0";
             servers::eventually("the payout waits", async || pool.fetch_optional(waiting).await.unwrap().is_some())
                 .await;
             credit(&mut rival, 1).await.unwrap();

@@ -24,8 +24,8 @@ impl Disposition {
     /// - errors marked with [`dead_letter`];
     /// - this library's permanent errors, such as [`MissingKey`](Error::MissingKey), [`Expired`](Error::Expired) and
     ///   [`FingerprintMismatch`](Error::FingerprintMismatch);
-    /// - [`TransactionLost`](Error::TransactionLost), if the handler
-    ///   [may have committed something](crate::guide::errors#errors-that-are-reported-only-once). Pass the error that the
+    /// - [`TransactionLost`](Error::TransactionLost), if the claim was kept, or if the handler returned `Ok` and its later
+    ///   writes [may have committed](crate::guide::errors#writes-after-the-transaction-has-ended). Pass the error that the
     ///   call returned, because the variant that [`Error::find`] takes out of it does not always say so;
     /// - [`sqlx::Error::Encode`] for a bound value, and [`sqlx::Error::Decode`], unless `#[error(transparent)]` hides
     ///   the variant;

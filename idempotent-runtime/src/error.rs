@@ -76,8 +76,8 @@ pub enum Error {
     /// or ended the transaction itself.
     ///
     /// It is a dead letter if the claim was kept, or if the handler returned `Ok` and its later writes
-    /// [may have committed](crate::guide::errors#errors-that-are-reported-only-once). The variant does not show the latter, so
-    /// pass the error that the call returned to [`Disposition::of`](crate::Disposition::of).
+    /// [may have committed](crate::guide::errors#writes-after-the-transaction-has-ended). The variant does not show the
+    /// latter, so pass the error that the call returned to [`Disposition::of`](crate::Disposition::of).
     ///
     /// With [`join`](crate::join), the caller must not commit. It also gets this error if the connection was lost, and
     /// [`is_transient`](crate::is_transient) tells such an outage from a mistake of the handler.

@@ -44,8 +44,8 @@ use crate::outcome::{Batch, Outcome};
 /// [`is_transient`](crate::is_transient) says whether an outage was the cause. After any other error, the transaction
 /// is still usable, as long as its connection is.
 ///
-/// The handler must return the errors of its statements. MySQL ends the whole transaction on a deadlock, and `join`
-/// cannot turn autocommit off in a transaction that it does not own, so later statements would commit by themselves.
+/// The handler must return the errors of its statements. MySQL ends the whole transaction on a deadlock, and later
+/// writes [would commit without a claim](crate::guide::errors#writes-after-the-transaction-has-ended).
 ///
 /// # Cancel safety
 ///

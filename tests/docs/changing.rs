@@ -17,7 +17,7 @@ use idempotent_runtime::{
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Executor, Pool};
 
-use crate::fixture::{Fixture, page, recipes};
+use crate::fixture::{Fixture, page, recipe};
 
 include_page!("changing");
 
@@ -105,25 +105,15 @@ struct Recipes {
 
 impl Recipes {
     fn read() -> Self {
-        let [
-            delete_claims,
-            move_back,
-            convert_numbers,
-            delete_positions,
-            convert_entities,
-            extend_on_servers,
-            extend_on_sqlite,
-            reset,
-        ] = recipes("changing");
         Self {
-            delete_claims,
-            move_back,
-            convert_numbers,
-            delete_positions,
-            convert_entities,
-            extend_on_servers,
-            extend_on_sqlite,
-            reset,
+            delete_claims: recipe("changing", "Correct a wrong key", 0),
+            move_back: recipe("changing", "Correct a wrong key", 1),
+            convert_numbers: recipe("changing", "Change the type of a number", 0),
+            delete_positions: recipe("changing", "Replace a timestamp with a version", 0),
+            convert_entities: recipe("changing", "Change an entity", 0),
+            extend_on_servers: recipe("changing", "Raise the retention", 0),
+            extend_on_sqlite: recipe("changing", "Raise the retention", 1),
+            reset: recipe("changing", "Rebuild a projection", 0),
         }
     }
 }

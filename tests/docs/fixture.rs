@@ -1,7 +1,7 @@
 //! The manual's pages, and a PostgreSQL database with the tables that they use.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use servers::{Database, Server};
 use sqlx::{AssertSqlSafe, Executor as _, PgPool};
@@ -11,6 +11,19 @@ use crate::markdown::code_blocks;
 
 pub(crate) fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+}
+
+pub(crate) fn find_files(directory: &Path, extension: &str) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() && !path.ends_with("target") && !path.ends_with(".git") {
+            files.extend(find_files(&path, extension));
+        } else if path.extension().is_some_and(|found| found == extension) {
+            files.push(path);
+        }
+    }
+    files
 }
 
 pub(crate) fn page(name: &str) -> String {
@@ -29,15 +42,19 @@ pub(crate) fn code_spans(text: &str) -> impl Iterator<Item = &str> {
     text.split('`').skip(1).step_by(2)
 }
 
-/// Returns all SQL blocks of a page, so that adding a recipe without a test fails.
-pub(crate) fn recipes<const N: usize>(name: &str) -> [String; N] {
-    let blocks: Vec<_> = code_blocks(&page(name), "sql").into_iter().map(str::to_owned).collect();
-    blocks.try_into().expect("the page has a different number of SQL blocks than its test")
+/// Returns the SQL block at `index` in a section of a guide page.
+///
+/// Pass literals, because `recipes.rs` searches the tests for these calls.
+pub(crate) fn recipe(name: &str, heading: &str, index: usize) -> String {
+    let page = page(name);
+    let blocks = code_blocks(section(&page, heading), "sql");
+    let Some(&block) = blocks.get(index) else { panic!("{name}.md has no SQL block {index} under {heading:?}") };
+    block.to_owned()
 }
 
 /// The runbook's grants for the account `app`.
 pub(crate) fn grants() -> String {
-    code_blocks(&page("operating"), "sql")[0].to_owned()
+    recipe("operating", "Accounts", 0)
 }
 
 /// Replaces the account in `url` with `app`, which has the same password.

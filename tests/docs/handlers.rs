@@ -42,7 +42,7 @@ mod transactions {
 }
 
 mod order {
-    use crate::fixture::{Fixture, recipes};
+    use crate::fixture::{Fixture, recipe};
 
     include_page!("order");
 
@@ -124,7 +124,7 @@ mod order {
 
     #[tokio::test]
     async fn an_existing_consumer_resumes_at_its_committed_offsets() {
-        let [adopt, _] = recipes("order");
+        let adopt = recipe("order", "An existing consumer", 0);
         let db = Fixture::new().await;
         // The old consumer had applied some, none and all of a partition's 110 records.
         for (partition, committed) in [(0, 100), (1, 0), (2, 110)] {

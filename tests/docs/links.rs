@@ -1,26 +1,13 @@
 //! Checks the relative links, anchors and repository paths in every Markdown file, and the pages that the crates name.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use pulldown_cmark::{BrokenLink, Event, Options, Parser, Tag, TagEnd};
 
-use crate::fixture::{page, repository, section};
+use crate::fixture::{find_files, page, repository, section};
 
 const CRATES: [&str; 2] = ["idempotent-macros", "idempotent-runtime"];
-
-fn find_files(directory: &Path, extension: &str) -> Vec<PathBuf> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(directory).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() && !path.ends_with("target") && !path.ends_with(".git") {
-            files.extend(find_files(&path, extension));
-        } else if path.extension().is_some_and(|found| found == extension) {
-            files.push(path);
-        }
-    }
-    files
-}
 
 /// Returns the anchors that GitHub derives from a page's headings.
 fn anchors(page: &str) -> Vec<String> {

@@ -12,6 +12,7 @@ extern crate self as my_service;
 
 mod audit;
 mod changing;
+mod deferred;
 mod errors;
 mod fixture;
 mod generated;
@@ -28,6 +29,7 @@ mod observability;
 mod offset_keys;
 mod pgbouncer;
 mod readme;
+mod recipes;
 mod runbook;
 mod safe_loop;
 mod scale;

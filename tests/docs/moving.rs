@@ -4,7 +4,7 @@ use idempotent_runtime::{deliver, purge, replay, testing};
 use servers::eventually;
 use sqlx::pool::PoolOptions;
 
-use crate::fixture::{Fixture, recipes};
+use crate::fixture::{Fixture, recipe};
 
 include_page!("moving");
 
@@ -131,7 +131,7 @@ fn awkward_keys() -> Vec<String> {
 }
 
 async fn old_service() -> Fixture {
-    let [table] = recipes("moving");
+    let table = recipe("moving", "Saved responses", 0);
     let db = Fixture::new().await;
     db.execute(&table).await;
     db.execute("GRANT SELECT, INSERT, UPDATE ON idempotency TO app").await;

@@ -5,7 +5,7 @@ use std::ops::Range;
 use idempotent_runtime::{Claim, Template, deliver, join};
 use sqlx::PgTransaction;
 
-use crate::fixture::{Fixture, code_spans, page, recipes, section};
+use crate::fixture::{Fixture, code_spans, page, recipe, section};
 
 /// Their names differ only where `LIKE` or a prefix would take one for another.
 const TOPICS: [&str; 3] = ["eu_orders", "eu-orders", "eu_orders2"];
@@ -49,7 +49,7 @@ async fn the_same_offset_of_two_topics_takes_effect_in_each() {
 
 #[tokio::test]
 async fn the_steps_for_a_recreated_topic_skip_nothing_and_leave_other_topics_alone() {
-    let [_, reset] = recipes("order");
+    let reset = recipe("order", "A recreated topic", 0);
     for key in [key_of_the_second_handler(), key_in_the_table_of_transports()] {
         let db = Fixture::new().await;
         for topic in TOPICS {

@@ -13,7 +13,7 @@ use idempotent_runtime::{Claim, Error, Outcome, migrate, position, purge, replay
 use servers::{Database, Server, eventually};
 use sqlx::{AssertSqlSafe, ColumnIndex, Decode, Executor, MySqlPool, Pool, Row as _, SqlitePool, Type};
 
-use crate::fixture::{Fixture, app_url, grants, page, password, recipes};
+use crate::fixture::{Fixture, app_url, grants, page, password, recipe};
 
 const OLD: &str = "billing.grant_credit";
 const NEW: &str = "billing.credit";
@@ -80,26 +80,20 @@ where
     for<'r> i64: Decode<'r, DB> + Type<DB>,
     usize: ColumnIndex<DB::Row>,
 {
-    let [
-        _,
-        oldest,
-        delete_expired,
-        traffic,
-        find_claim,
-        find_position,
-        _,
-        delete_claim,
-        _,
-        find_expected,
-        skip,
-        skip_first,
-        set_positions,
-        consumers,
-        merge,
-        merge_mysql,
-        doubled,
-        ..,
-    ] = recipes::<22>("operating");
+    let oldest = recipe("operating", "Claims grow", 0);
+    let delete_expired = recipe("operating", "Claims grow", 1);
+    let traffic = recipe("operating", "Claims grow", 2);
+    let find_claim = recipe("operating", "A message seems lost", 0);
+    let find_position = recipe("operating", "A message seems lost", 1);
+    let delete_claim = recipe("operating", "A processed message has to run again", 1);
+    let find_expected = recipe("operating", "An entity is blocked", 0);
+    let skip = recipe("operating", "An entity is blocked", 1);
+    let skip_first = recipe("operating", "An entity is blocked", 2);
+    let set_positions = recipe("operating", "Existing entities need positions", 0);
+    let consumers = recipe("operating", "A handler was renamed", 0);
+    let merge = recipe("operating", "A handler was renamed", 1);
+    let merge_mysql = recipe("operating", "A handler was renamed", 2);
+    let doubled = recipe("operating", "A handler was renamed", 3);
     let run = async |sql: &str| pool.fetch_all(AssertSqlSafe(sql)).await.expect(sql);
     let first_column = async |sql: &str| run(sql).await.iter().map(|row| row.get_unchecked(0)).collect::<Vec<String>>();
     let claim = |consumer, key: &str| Claim::new(consumer, key).unwrap().sender("stripe").fingerprint("content");
@@ -174,7 +168,7 @@ where
 
 #[tokio::test]
 async fn a_blocked_session_is_listed_with_its_blocker() {
-    let [.., recipe] = recipes::<22>("operating");
+    let find_blocked = recipe("operating", "Deliveries hang", 0);
     let db = Fixture::new().await;
     let mut blocker = db.owner.begin().await.unwrap();
     let pid: i32 = sqlx::query_scalar("SELECT pg_backend_pid()").fetch_one(&mut *blocker).await.unwrap();
@@ -182,7 +176,7 @@ async fn a_blocked_session_is_listed_with_its_blocker() {
 
     let observe = async {
         eventually("the blocked session is listed", async || {
-            let rows = db.app.fetch_all(AssertSqlSafe(recipe.as_str())).await.unwrap();
+            let rows = db.app.fetch_all(AssertSqlSafe(find_blocked.as_str())).await.unwrap();
             rows.iter().any(|row| row.get::<Vec<i32>, _>(2) == [pid])
         })
         .await;

@@ -1,12 +1,12 @@
 //! The recipes of the tenants page.
 
-use crate::fixture::{Fixture, app_url, recipes};
+use crate::fixture::{Fixture, app_url, recipe};
 
 include_page!("tenants");
 
 #[tokio::test]
 async fn row_level_security_separates_tenants_with_the_same_key() {
-    let [policy, _, _, _] = recipes("tenants");
+    let policy = recipe("tenants", "Row-level security", 0);
     let db = Fixture::new().await;
     db.execute("INSERT INTO invoices (tenant, order_id) VALUES ('other', 'order-1')").await;
     db.execute(&policy).await;
@@ -26,7 +26,9 @@ async fn row_level_security_separates_tenants_with_the_same_key() {
 
 #[tokio::test]
 async fn a_role_needs_grants_only_if_it_makes_the_claim() {
-    let [policy, role, grant_claims, _] = recipes("tenants");
+    let policy = recipe("tenants", "Row-level security", 0);
+    let role = recipe("tenants", "Switch roles", 0);
+    let grant_claims = recipe("tenants", "Switch roles", 1);
     let db = Fixture::new().await;
     db.execute(&policy).await;
     db.execute(&role).await;
@@ -47,7 +49,7 @@ async fn a_role_needs_grants_only_if_it_makes_the_claim() {
 
 #[tokio::test]
 async fn each_schema_keeps_and_purges_its_own_claims() {
-    let [_, _, _, grant_schema] = recipes("tenants");
+    let grant_schema = recipe("tenants", "Tables in each schema", 0);
     let db = Fixture::new().await;
     for schema in ["tenant_a", "Tenant B"] {
         let quoted = format!("\"{schema}\"");

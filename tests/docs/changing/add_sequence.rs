@@ -4,8 +4,7 @@ use idempotent_runtime::{Claim, Outcome};
 
 use super::missing_claims::let_days_pass;
 use super::{PROCESSED, claim, run};
-use crate::fixture::{Fixture, page, section};
-use crate::markdown::code_blocks;
+use crate::fixture::{Fixture, recipe};
 
 fn with_key(ledger: i64, version: i64) -> Claim {
     claim("ledger.book", (ledger, version))
@@ -33,7 +32,7 @@ async fn send(db: &Fixture, handler: fn(i64, i64) -> Claim, ledger: i64, version
 /// Runs the runbook's statement on a table that has only ledger 7, at version 3.
 async fn store_positions(db: &Fixture) {
     db.execute("CREATE TABLE ledgers (id, version) AS VALUES (7, 3)").await;
-    db.execute(code_blocks(section(&page("operating"), "Existing entities need positions"), "sql")[0]).await;
+    db.execute(&recipe("operating", "Existing entities need positions", 0)).await;
 }
 
 #[tokio::test]

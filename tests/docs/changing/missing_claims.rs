@@ -6,7 +6,7 @@ use idempotent_runtime::{Claim, Template, Ties, deliver, join, migrate_in, purge
 use sqlx::{Executor as _, PgPool, PgTransaction};
 
 use super::{DAY, Recipes, claim};
-use crate::fixture::{Fixture, recipes};
+use crate::fixture::{Fixture, recipe};
 use crate::moving::imports;
 
 const PAY: &str = "INSERT INTO payments (cents) VALUES (1)";
@@ -97,8 +97,8 @@ async fn repeating_the_steps_for_ties_covers_the_ties_that_have_run() {
 
 #[tokio::test]
 async fn moving_a_tenant_delivers_nothing_to_its_empty_tables() {
-    let [.., grant_schema] = recipes::<4>("tenants");
-    let [.., copy, _, _] = recipes::<22>("operating");
+    let grant_schema = recipe("tenants", "Tables in each schema", 0);
+    let copy = recipe("operating", "New tables hide the old ones", 2);
     let db = Fixture::new().await;
     // Each call is a new instance of the service, which gets every message so far.
     let serve = async |tenant: &str, messages: i64| {

@@ -3,8 +3,7 @@
 use idempotent_runtime::{Claim, Outcome, Template, Ties, UnixSeconds};
 
 use super::{PROCESSED, Recipes, run};
-use crate::fixture::{Fixture, page};
-use crate::markdown::code_blocks;
+use crate::fixture::{Fixture, recipe};
 use crate::moving::imports;
 
 fn second(number: i64) -> UnixSeconds {
@@ -27,8 +26,7 @@ async fn versions_are_stale_until_the_timestamp_positions_are_replaced() {
     }
 
     db.execute(&Recipes::read().delete_positions).await;
-    let runbook = page("operating");
-    db.execute(code_blocks(runbook.split_once("## Existing entities need positions").unwrap().1, "sql")[0]).await;
+    db.execute(&recipe("operating", "Existing entities need positions", 0)).await;
 
     for (ledger, applied) in ledgers {
         for version in 1..=6 {

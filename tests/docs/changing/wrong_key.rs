@@ -6,8 +6,7 @@ use idempotent_runtime::{Claim, Error, Outcome, Template, deliver, join, replay}
 use sqlx::PgTransaction;
 
 use super::{Recipes, assert_expired, days_ago};
-use crate::fixture::{Fixture, page};
-use crate::markdown::code_blocks;
+use crate::fixture::{Fixture, recipe};
 use crate::moving::imports;
 
 const ORDERS: [i64; 8] = [1, 2, 3, 4, 5, 6, 7, 8];
@@ -111,8 +110,7 @@ async fn undone_messages_run_again_behind_one_that_has_expired() {
     let error = fulfil(&db, numbered(claim(&4), 4), 4).await.unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::SequenceGap { .. })), "{error}");
 
-    let runbook = page("operating");
-    let skip = code_blocks(runbook.split_once("## An entity is blocked").unwrap().1, "sql")[1]
+    let skip = recipe("operating", "An entity is blocked", 1)
         .replace("'ledger.book' AND sender = ''", "'shop.fulfil' AND sender = 'storefront'")
         .replace("number = 5", "number = 3")
         .replace("number = 4", "number = 2");
@@ -143,8 +141,7 @@ async fn messages_after_a_skipped_one_run_again_with_their_join_handler() {
     assert_eq!(effects(&db).await, [3, 5]);
 
     // Steps 1 and 3 of a rerun for order 5, with both positions moved back to before order 4.
-    let runbook = page("operating");
-    let rerun = code_blocks(runbook.split_once("## A processed message has to run again").unwrap().1, "sql");
+    let rerun = crate::runbook::rerun::statements();
     let move_inner = rerun[0].replace("number - 1", "3");
     let move_outer = move_inner
         .replace("billing.grant_credit", "shop.fulfil")

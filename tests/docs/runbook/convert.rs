@@ -6,7 +6,7 @@ use idempotent_runtime::{Claim, Database, Outcome, deliver, position};
 use sqlx::{AssertSqlSafe, Executor, Pool};
 
 use super::{NEW, OLD};
-use crate::fixture::recipes;
+use crate::fixture::recipe;
 use crate::markdown::code_blocks;
 
 /// A time in microseconds. In nanoseconds, it has more digits than a float keeps.
@@ -17,7 +17,8 @@ where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
 {
     let convert = code_blocks(include_str!("../../../docs/upgrading.md"), "sql")[0];
-    let [.., merge, merge_mysql, _, _, _, _, _, _] = recipes::<22>("operating");
+    let merge = recipe("operating", "A handler was renamed", 1);
+    let merge_mysql = recipe("operating", "A handler was renamed", 2);
     let merge = if DB::NAME == "MySQL" { merge_mysql } else { merge };
     let run = async |sql: &str| pool.execute(AssertSqlSafe(sql)).await.map(drop).expect(sql);
     let store = async |consumer: &str, entity: &str, number: i64, token: i64| {

@@ -1,10 +1,9 @@
 //! The runbook's recipe for erasing a customer's data.
 
-use crate::fixture::recipes;
+use crate::fixture::recipe;
 
 pub(crate) fn statement() -> String {
-    let recipes = recipes::<22>("operating");
-    recipes.into_iter().find(|sql| sql.contains("SET value = NULL")).unwrap()
+    recipe("operating", "A customer's data has to be erased", 0)
 }
 
 /// Names that are escaped, quoted or hashed, each followed by one that a careless comparison would take for it.

@@ -6,7 +6,7 @@ use idempotent_runtime::{Claim, Error, Outcome, deliver, migrate, migrate_in, po
 use sqlx::migrate::{Migration, MigrationType, Migrator};
 use sqlx::{AssertSqlSafe, Executor as _, PgPool, Row as _, SqlStr};
 
-use crate::fixture::{Fixture, grants, recipes};
+use crate::fixture::{Fixture, grants, recipe};
 
 const PROCESSED: Outcome<()> = Outcome::Processed(());
 
@@ -64,7 +64,10 @@ async fn use_both_sets(old: &PgPool, new: &PgPool) {
 }
 
 async fn repair(old_path: &str, new_path: &str, kept_payment: i64) {
-    let [.., doubled, entities, copy, schema_in_use, _] = recipes::<22>("operating");
+    let doubled = recipe("operating", "New tables hide the old ones", 0);
+    let entities = recipe("operating", "New tables hide the old ones", 1);
+    let copy = recipe("operating", "New tables hide the old ones", 2);
+    let schema_in_use = recipe("operating", "New tables hide the old ones", 3);
     let db = Fixture::new().await;
     migrate_in(&db.owner, "billing").await.unwrap();
     db.execute(&grants().replace(" ON ", " ON billing.")).await;
@@ -160,7 +163,7 @@ async fn read_topic(pool: &PgPool, length: i64) -> Vec<i64> {
 
 #[tokio::test]
 async fn the_rows_from_before_a_recreated_topic_must_stay_out_of_the_kept_set() {
-    let [.., copy, _, _] = recipes::<22>("operating");
+    let copy = recipe("operating", "New tables hide the old ones", 2);
     let without_positions = copy.replace("positions WHERE", "positions WHERE NOT starts_with(entity, 'orders/') AND");
     let without_both =
         without_positions.replace("messages WHERE", "messages WHERE NOT starts_with(key, 'orders/') AND");

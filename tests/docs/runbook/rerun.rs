@@ -8,11 +8,12 @@ use idempotent_runtime::{
 use sqlx::{AssertSqlSafe, ColumnIndex, Decode, Executor, Pool, Row as _, Transaction, Type};
 
 use super::OLD as CONSUMER;
-use crate::fixture::recipes;
+use crate::fixture::recipe;
 
 /// The statements of steps 1 and 2.
 pub(crate) fn statements() -> [String; 2] {
-    let [_, _, _, _, _, _, move_back, delete_claim, ..] = recipes::<22>("operating");
+    let move_back = recipe("operating", "A processed message has to run again", 0);
+    let delete_claim = recipe("operating", "A processed message has to run again", 1);
     [move_back, delete_claim]
 }
 

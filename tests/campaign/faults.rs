@@ -62,7 +62,7 @@ async fn create_tables(engine: &str, url: &str) -> sqlx::Result<()> {
     };
     let sql = format!(
         "CREATE TABLE effects (id {serial} PRIMARY KEY, run bigint, message int, payer int, payee int, cents int);
-         CREATE TABLE items (run bigint, item int);
+         CREATE TABLE items (run bigint, item int CHECK (item >= 0));
          CREATE TABLE callers (id bigint);
          CREATE TABLE accounts (id int PRIMARY KEY, cents int NOT NULL);
          INSERT INTO accounts VALUES (0, 0), (1, 0), (2, 0), (3, 0), (4, 0), (5, 0), (6, 0), (7, 0);

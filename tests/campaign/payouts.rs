@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idempotent_runtime::idempotent;
+use idempotent_runtime::{Disposition, idempotent};
 use sqlx::{Connection as _, Transaction};
 use tokio::time::sleep;
 
@@ -11,7 +11,8 @@ use crate::handlers::{FAIL, insert_effect};
 use crate::log::Log;
 use crate::message::{ITEMS, Message};
 
-/// Records an item under the lock of the payer or the payee in turn, which causes deadlocks. One in ten then fails.
+/// Records an item under the lock of the payer or the payee in turn, which causes deadlocks. One in ten then violates
+/// a `CHECK`.
 async fn pay_item<DB: Backend>(
     tx: &mut Transaction<'_, DB>,
     message: &Message,
@@ -22,10 +23,13 @@ async fn pay_item<DB: Backend>(
     DB::run_sql(tx, format!("UPDATE accounts SET cents = cents WHERE id = {account}")).await?;
     DB::run_sql(tx, format!("INSERT INTO items VALUES ({run}, {item})")).await?;
     sleep(Duration::from_millis(fastrand::u64(..4))).await;
-    if fastrand::u8(..10) == 0 { DB::run_sql(tx, FAIL.to_owned()).await } else { Ok(()) }
+    if fastrand::u8(..10) == 0 {
+        DB::run_sql(tx, format!("INSERT INTO items VALUES ({run}, -1)")).await?;
+    }
+    Ok(())
 }
 
-/// Forgives only an item's own work, and returns the errors of `begin`, `commit` and `rollback`.
+/// Forgives an item only if its error is a dead letter, and returns the errors of `begin`, `commit` and `rollback`.
 async fn safe_loop<DB: Backend>(tx: &mut Transaction<'_, DB>, message: &Message, log: &Log) -> sqlx::Result<u32> {
     let run = fastrand::u32(..);
     log.write(message.id, format!("run {run}"));
@@ -39,6 +43,9 @@ async fn safe_loop<DB: Backend>(tx: &mut Transaction<'_, DB>, message: &Message,
             }
             Err(error) => {
                 log.write(message.id, format!("statement-error {error}"));
+                if Disposition::of(&error) != Disposition::DeadLetter {
+                    return Err(error);
+                }
                 nested.rollback().await?;
             }
         }

@@ -37,8 +37,8 @@ impl Disposition {
     /// | is malformed for its type | 22007, 22008, 22009, 22021, 22P02, 22P05 | 1366, 3140 | `MISMATCH`, `CONSTRAINT_DATATYPE` |
     /// | fails a `CHECK` | 23514 with a constraint name | 3819, 4025 | `CONSTRAINT_CHECK` |
     ///
-    /// Everything else is [`Retry`](Self::Retry), so that an outage or a bad deploy does not drain a queue into its dead
-    /// letters. That includes errors that a valid message can also get:
+    /// Everything else is [`Retry`](Self::Retry), so that an outage or a missing column does not drain a queue into its
+    /// dead letters. That includes errors that a valid message can also get:
     ///
     /// | error | possible cause |
     /// |---|---|

@@ -18,6 +18,27 @@ async fn a_bad_message_is_dead_lettered_and_a_bad_deploy_is_retried() {
 }
 
 #[tokio::test]
+async fn a_column_that_is_not_yet_widened_gives_dead_letters_that_can_be_redelivered() {
+    let narrow_check = ("ADD CONSTRAINT small CHECK (cents < 100)", "DROP CONSTRAINT small, ADD CHECK (cents < 1000)");
+    let narrow_varchar = ("ALTER cents TYPE varchar(2)", "ALTER cents TYPE varchar(3)");
+    let db = Fixture::new().await;
+    for (before, migration) in [narrow_check, narrow_varchar] {
+        db.execute("DROP TABLE payments; DELETE FROM processed_messages").await;
+        db.execute("CREATE TABLE payments (cents bigint); GRANT INSERT ON payments TO app").await;
+        db.execute(&format!("ALTER TABLE payments {before}")).await;
+        for id in ["1", "2"] {
+            assert_eq!(on_message(&db.app, id, "500").await, "move to the dead-letter queue", "{before}");
+        }
+
+        db.execute(&format!("ALTER TABLE payments {migration}")).await;
+        for id in ["1", "2", "1", "2"] {
+            assert_eq!(on_message(&db.app, id, "500").await, "acknowledge", "{migration}");
+        }
+        assert_eq!(db.count("payments").await, 2);
+    }
+}
+
+#[tokio::test]
 async fn a_bad_deploy_needs_attention_and_a_lock_timeout_does_not() {
     let db = Fixture::new().await;
     db.execute("ALTER ROLE app SET lock_timeout = '10ms'").await;

@@ -125,7 +125,9 @@ async fn only_a_lock_that_lasts_until_the_commit_holds_on_postgres() {
     let options = (*service.pool.connect_options()).clone();
     let options = options.options([("default_transaction_isolation", "repeatable read")]);
     let service = Service::<Postgres> { pool: Pool::connect_lazy_with(options), ..service };
-    assert_eq!(service.race(Lock::UntilCommit { acquire: "SELECT pg_advisory_xact_lock(7)" }, Ok(())).await, 2);
+    for acquire in ["SELECT pg_advisory_xact_lock(7)", "SELECT id FROM locks WHERE id = 7 FOR UPDATE"] {
+        assert_eq!(service.race(Lock::UntilCommit { acquire }, Ok(())).await, 2, "{acquire}");
+    }
     service.assert_holds(Lock::ReleasedByCaller { acquire, release }).await;
 }
 

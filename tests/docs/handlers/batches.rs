@@ -2,6 +2,7 @@
 
 mod chunks;
 mod frozen_clock;
+mod panics;
 mod sharing;
 
 use idempotent_runtime::deliver_each;

@@ -72,6 +72,7 @@ use crate::telemetry;
 /// # Panics
 ///
 /// If the handler panics for a message that runs alone, the other messages are finished, and the panic then resumes.
+/// The guide says [how to deliver the messages again](crate::guide::batches#when-a-message-fails).
 ///
 /// # Cancel safety
 ///

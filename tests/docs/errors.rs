@@ -1,5 +1,7 @@
 //! The recipes of the errors page.
 
+mod ended_transaction;
+
 use crate::fixture::Fixture;
 
 include_page!("errors");

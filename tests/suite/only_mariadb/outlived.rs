@@ -1,9 +1,9 @@
 //! Payouts whose transaction the server rolls back.
 
 use idempotent_runtime::join;
-use sqlx::Executor as _;
+use sqlx::{AssertSqlSafe, Executor as _};
 
-use crate::suite::harness::{Tx, World, claim, deliver_to};
+use crate::suite::harness::{Tx, World, claim, deliver_to, drop_after};
 use crate::suite::payout::{assert_paid_once, assert_retried, bank, credit, pay, pay_carelessly};
 
 /// Makes `pay_second`, which must write account 2, lose a deadlock.
@@ -54,4 +54,18 @@ async fn a_deadlock_ignored_among_plain_statements_is_retried_where_autocommit_i
 
     let error = join(&mut world.pool.begin().await.unwrap(), &claim("m"), body).await.unwrap_err();
     assert_paid_once(&world, &error).await;
+}
+
+/// The library's request gets the error of the abandoned statement. That error is transient, but the connection is alive.
+#[tokio::test]
+async fn a_loop_whose_abandoned_last_statement_is_interrupted_is_a_dead_letter() {
+    let world = bank().await;
+    let delivery = deliver_to(&world.pool, "m", async |tx| {
+        lose_deadlock(&world, tx, async |tx| pay(tx, 2).await).await;
+        pay_carelessly(tx, 3..=8).await?;
+        let interrupted = crate::raise("1317", "interrupted");
+        while drop_after(1, tx.execute(AssertSqlSafe(interrupted.as_str()))).await.is_some() {}
+        Ok(())
+    });
+    assert_paid_once(&world, &delivery.await.unwrap_err()).await;
 }

@@ -1,11 +1,15 @@
 //! Deliveries through PgBouncer.
 
-use idempotent_runtime::{deliver, position};
-use servers::Server;
+use idempotent_runtime::{deliver, deliver_batch, deliver_each, is_transient, join, position, replay};
+use servers::{Server, eventually};
+use sqlx::PgPool;
 use sqlx::pool::PoolOptions;
+use tokio::io::{AsyncWriteExt as _, copy, sink};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-use crate::suite::harness::{World, claim, drop_after, record};
+use crate::suite::harness::{Tx, World, claim, deliver_to, drop_after, record};
+use crate::suite::payout::{assert_paid_once, assert_retried, bank, pay, pay_carelessly};
 
 /// There are more clients than server connections, and one client cancels its deliveries.
 #[tokio::test]
@@ -29,4 +33,76 @@ async fn transaction_pooling_gives_one_effect_per_message() {
     }
     clients.join_all().await;
     assert_eq!((world.effects().await, world.claims().await), (20, 20));
+}
+
+/// Connects as if over a network with latency: a client can still write for a while after PgBouncer has closed the
+/// connection, and so gets to read all of its last errors.
+async fn connect_remotely(bouncer: &Server) -> PgPool {
+    let options: sqlx::postgres::PgConnectOptions = bouncer.url().parse().unwrap();
+    let address = (options.get_host().to_owned(), options.get_port());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            let (mut from_client, mut to_client) = client.into_split();
+            let (mut from_server, mut to_server) = TcpStream::connect(&address).await.unwrap().into_split();
+            tokio::spawn(async move {
+                let _ = copy(&mut from_client, &mut to_server).await;
+                copy(&mut from_client, &mut sink()).await
+            });
+            tokio::spawn(async move {
+                let _ = copy(&mut from_server, &mut to_client).await;
+                to_client.shutdown().await
+            });
+        }
+    });
+    PgPool::connect_lazy_with(options.port(port))
+}
+
+/// Ends the server's side of the connection. PgBouncer passes on the server's error, and adds one of its own.
+async fn terminate(world: &World, session: i64) {
+    world.run(&crate::kill(session)).await;
+    let remaining = format!("SELECT count(*) FROM pg_stat_activity WHERE pid = {session}");
+    eventually("the session has ended", async || world.number(&remaining).await == 0).await;
+}
+
+#[tokio::test]
+async fn a_connection_that_is_lost_before_a_forgiven_last_step_is_retried() {
+    let world = bank().await;
+    let bouncer = Server::pgbouncer(&world.database).await;
+    let pool = connect_remotely(&bouncer).await;
+    let body = async |tx: &mut Tx<'_>| -> sqlx::Result<()> {
+        pay(tx, 1).await?;
+        terminate(&world, sqlx::query_scalar(crate::SESSION).fetch_one(&mut **tx).await?).await;
+        pay(tx, 2).await.unwrap_err();
+        Ok(())
+    };
+    let mut batch = deliver_batch(&pool, [Ok(claim("m"))], async |tx, _| body(tx).await).await.unwrap();
+    for error in [
+        deliver_to(&pool, "m", body).await.unwrap_err(),
+        replay(&pool, &claim("m"), body).await.unwrap_err(),
+        deliver_each(&pool, vec![(claim("m"), ())], async |tx, _| body(tx).await).await.unwrap_err(),
+        join(&mut pool.begin().await.unwrap(), &claim("m"), body).await.unwrap_err(),
+        batch.remove(0).unwrap_err(),
+    ] {
+        assert_retried(&world, &error).await;
+        assert!(is_transient(&error), "{error}");
+    }
+}
+
+/// The library gets the server's own error, so the connection was alive until the handler's last statement.
+#[tokio::test]
+async fn a_loop_that_has_paid_before_its_connection_is_lost_is_a_dead_letter() {
+    let world = bank().await;
+    let bouncer = Server::pgbouncer_in_session_mode(&world.database).await;
+    let pool = connect_remotely(&bouncer).await;
+    let body = async |tx: &mut Tx<'_>| -> sqlx::Result<()> {
+        let session = sqlx::query_scalar(crate::SESSION).fetch_one(&mut **tx).await?;
+        sqlx::query("SELECT 1 / 0").execute(&mut **tx).await.unwrap_err();
+        pay_carelessly(tx, 1..=8).await?;
+        terminate(&world, session).await;
+        Ok(())
+    };
+    assert_paid_once(&world, &deliver_to(&pool, "m", body).await.unwrap_err()).await;
+    assert_paid_once(&world, &replay(&pool, &claim("m"), body).await.unwrap_err()).await;
 }

@@ -10,7 +10,7 @@ use crate::store::batch::BatchStore;
 use crate::store::errors::ErrorClass;
 
 /// How the transaction of a failed group ended.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ending {
     /// It left nothing behind.
     RolledBack,
@@ -30,39 +30,77 @@ pub(crate) enum Ending {
     Outage,
 }
 
+/// What is known about a failed group.
+struct Facts {
+    /// The group is one message.
+    is_alone: bool,
+    stop: Option<Stop>,
+    /// How many of the last messages that ran are not known to have written only inside the transaction.
+    exposed: usize,
+    failure: Option<Failure>,
+    loss: Option<Loss>,
+    /// The library has turned autocommit off, because a deadlock ends the transaction on this database.
+    is_autocommit_off: bool,
+    /// The consumer's batches have lately blocked each other.
+    is_contended: bool,
+}
+
+/// What the library's own error says.
+#[derive(Clone, Copy)]
+enum Failure {
+    /// The claims were found committed.
+    ClaimKept,
+    /// The server answered the commit with an error that leaves its outcome open.
+    CommitRejected,
+    CommitUnanswered,
+    NoConnection,
+    /// Claiming failed, for a reason that no particular message explains.
+    ClaimsRefused,
+    Other,
+}
+
+fn decide(facts: &Facts) -> Ending {
+    match facts.failure {
+        Some(Failure::ClaimKept) => return Ending::CommittedEarly,
+        // The server may object to the size of the transaction.
+        Some(Failure::CommitRejected) if !facts.is_alone => return Ending::Refused,
+        Some(Failure::CommitUnanswered) if !facts.is_alone => return Ending::Outage,
+        Some(Failure::NoConnection) => return Ending::Outage,
+        Some(Failure::ClaimsRefused) => return Ending::Refused,
+        _ => {}
+    }
+    let has_ended_early = facts.loss == Some(Loss::Ended);
+    let ignored_the_end = facts.is_alone && facts.failure.is_some();
+    let may_have_written = has_ended_early && (!facts.is_autocommit_off || ignored_the_end);
+    let was_aborted_alone = facts.is_alone && facts.loss == Some(Loss::Aborted);
+    match facts.stop {
+        Some(Stop::EndedBySqlx) => Ending::EndedEarly { exposed: 1 },
+        _ if may_have_written && facts.exposed > 0 => Ending::EndedEarly { exposed: facts.exposed },
+        _ if may_have_written => Ending::RolledBack,
+        Some(Stop::Undone) => Ending::Undone,
+        // This is how the database resolves a deadlock, and autocommit is off. A cancelled handler may have committed
+        // nested transactions since, but cannot be told from a correct one that was cancelled in a `begin()`.
+        _ if has_ended_early => Ending::Conflict,
+        Some(Stop::Cancelled | Stop::Restricted) => Ending::Conflict,
+        Some(Stop::Blocked) if !facts.is_alone => Ending::Conflict,
+        Some(Stop::Blocked) if was_aborted_alone => Ending::PossibleDeadlock,
+        None if was_aborted_alone && facts.is_contended => Ending::PossibleDeadlock,
+        None | Some(Stop::Failed | Stop::Blocked | Stop::Broken) => Ending::RolledBack,
+    }
+}
+
 impl GroupRun {
     /// Works out how a failed group ended. `error` is `None` if the pass stopped and the rollback found nothing worse.
     pub(crate) fn ending<DB: BatchStore>(&self, delivery: &Delivery<'_>, error: Option<&sqlx::Error>) -> Ending {
-        match error.and_then(|error| Error::find(error)) {
-            Some(Error::TransactionLost { claim_kept: true, .. }) => return Ending::CommittedEarly,
-            // A server that answers the commit with an error may object to its size.
-            Some(Error::CommitUnknown { source, .. }) if self.sharing != Sharing::Alone => {
-                return if source.as_database_error().is_some() { Ending::Refused } else { Ending::Outage };
-            }
-            _ if matches!(error, Some(sqlx::Error::PoolTimedOut | sqlx::Error::PoolClosed)) => return Ending::Outage,
-            _ if self.started.is_empty() && error.is_some_and(blames_no_message::<DB>) => return Ending::Refused,
-            _ => {}
-        }
-        let is_alone = self.sharing == Sharing::Alone;
-        let has_ended_early = delivery.loss == Some(Loss::Ended);
-        let ignored_the_end = is_alone && error.is_some();
-        let may_have_written = has_ended_early && (!DB::DEADLOCK_ENDS_TRANSACTION || ignored_the_end);
-        let was_aborted_alone = is_alone && delivery.loss == Some(Loss::Aborted);
-        let exposed = self.started.len() - self.contained;
-        match self.stop {
-            Some(Stop::EndedBySqlx) => Ending::EndedEarly { exposed: 1 },
-            _ if may_have_written && exposed > 0 => Ending::EndedEarly { exposed },
-            _ if may_have_written => Ending::RolledBack,
-            Some(Stop::Undone) => Ending::Undone,
-            // This is how the database resolves a deadlock, and autocommit is off. A cancelled handler may have committed
-            // nested transactions since, but cannot be told from a correct one that was cancelled in a `begin()`.
-            _ if has_ended_early => Ending::Conflict,
-            Some(Stop::Cancelled | Stop::Restricted) => Ending::Conflict,
-            Some(Stop::Blocked) if !is_alone => Ending::Conflict,
-            Some(Stop::Blocked) if was_aborted_alone => Ending::PossibleDeadlock,
-            None if was_aborted_alone && self.contention.sharing() != Sharing::Concurrent => Ending::PossibleDeadlock,
-            None | Some(Stop::Failed | Stop::Blocked | Stop::Broken) => Ending::RolledBack,
-        }
+        decide(&Facts {
+            is_alone: self.sharing == Sharing::Alone,
+            stop: self.stop,
+            exposed: self.started.len() - self.contained,
+            failure: error.map(|error| failure_of::<DB>(error, self.started.is_empty())),
+            loss: delivery.loss,
+            is_autocommit_off: DB::DEADLOCK_ENDS_TRANSACTION,
+            is_contended: self.contention.sharing() != Sharing::Concurrent,
+        })
     }
 
     /// Returns the offset of the message that is most likely to have caused a failure.
@@ -71,12 +109,22 @@ impl GroupRun {
     }
 }
 
-/// Returns whether an error from claiming has nothing to do with which messages were claimed.
-fn blames_no_message<DB: BatchStore>(error: &sqlx::Error) -> bool {
-    if let Some(own) = Error::find(error) {
-        return matches!(own, Error::NotMigrated { .. });
-    }
+/// `is_from_claiming` says that no handler has run yet.
+fn failure_of<DB: BatchStore>(error: &sqlx::Error, is_from_claiming: bool) -> Failure {
     // A constraint rejects a particular row, as a foreign key or a missing partition for one sender does.
     let is_constraint = error.as_database_error().is_some_and(|error| error.kind() != ErrorKind::Other);
-    !is_constraint && !matches!(DB::classify(error), ErrorClass::Conflict | ErrorClass::RowRejected)
+    let blames_message = is_constraint || matches!(DB::classify(error), ErrorClass::Conflict | ErrorClass::RowRejected);
+    match Error::find(error) {
+        Some(Error::TransactionLost { claim_kept: true, .. }) => Failure::ClaimKept,
+        Some(Error::CommitUnknown { source: sqlx::Error::Database(_), .. }) => Failure::CommitRejected,
+        Some(Error::CommitUnknown { .. }) => Failure::CommitUnanswered,
+        Some(Error::NotMigrated { .. }) if is_from_claiming => Failure::ClaimsRefused,
+        None if matches!(error, sqlx::Error::PoolTimedOut | sqlx::Error::PoolClosed) => Failure::NoConnection,
+        None if is_from_claiming && !blames_message => Failure::ClaimsRefused,
+        _ => Failure::Other,
+    }
 }
+
+#[cfg(test)]
+#[path = "ending_tests.rs"]
+mod tests;

@@ -14,6 +14,7 @@ use crate::store::guard::Cleanup;
 use crate::store::interface::{Condition, Store};
 use crate::store::request::{execute, execute_checked, fetch_last_value};
 use crate::store::rows::{NewClaim, NewPosition, NewValue};
+use crate::store::sqlx_internals::drain;
 use crate::store::timeout::with_timeout;
 
 /// An open transaction that has claimed at least one message.
@@ -145,14 +146,6 @@ pub(super) fn map_aborted<DB: Store>(error: sqlx::Error, consumer: &'static str)
     } else {
         error
     }
-}
-
-/// Reads the replies that a handler left unread, and returns their first error. sqlx would give each error to a later
-/// statement, and not send that statement.
-pub(super) async fn drain(connection: &mut impl Connection) -> sqlx::Result<()> {
-    let first = connection.flush().await;
-    while let Err(sqlx::Error::Database(_)) = connection.flush().await {}
-    first
 }
 
 /// Logs the cause of a lost transaction, if it was sqlx that ended it.

@@ -9,7 +9,7 @@ use sqlx::Connection as _;
 use tokio::time::Instant;
 
 use super::claims;
-use super::commit::{claim_was_committed, drain, log_early_end, map_aborted, prepare_commit, reject_committed};
+use super::commit::{claim_was_committed, log_early_end, map_aborted, prepare_commit, reject_committed};
 use super::delivery::{Delivery, Verdict};
 use super::nesting::{Frame, OpenJoin, Witness};
 use super::outlived::has_outlived;
@@ -19,6 +19,7 @@ use crate::store::disconnect::disconnect;
 use crate::store::errors::{ErrorClass, map_claim_error};
 use crate::store::interface::{LockWait, Owner, Savepoint, Store};
 use crate::store::request::{execute_checked, expect_reply, fetch_last_value};
+use crate::store::sqlx_internals::drain;
 use crate::store::timeout::{CLEANUP_TIMEOUT, DEFAULT_WAIT, MAX_LOCK_WAIT, REPLY_TIMEOUT, with_timeout};
 use crate::transient::is_transient;
 

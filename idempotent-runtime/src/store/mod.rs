@@ -15,6 +15,7 @@ pub(crate) mod rows;
 pub(crate) mod schema;
 #[cfg(feature = "sqlite")]
 mod sqlite;
+pub(crate) mod sqlx_internals;
 pub(crate) mod timeout;
 pub(crate) mod token;
 pub(crate) mod upsert;

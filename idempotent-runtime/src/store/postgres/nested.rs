@@ -7,6 +7,7 @@
 //! So a group commits only if no message has left a savepoint, or if it was checked after each message.
 //!
 //! The spare levels take the first two names, so the handlers' nested transactions are `_sqlx_savepoint_3`.
+//! [`sqlx_internals`](crate::store::sqlx_internals) lists the tests that pin this behaviour of sqlx.
 
 /// In an aborted transaction, one `begin()` may get the error of an abandoned statement, and the next one that of the
 /// first. By then sqlx's rollbacks have made the transaction usable again.

@@ -5,20 +5,19 @@ mod ending;
 use std::time::Duration;
 
 use sqlx::Connection as _;
-use sqlx_core::transaction::TransactionManager as _;
 use tokio::time::Instant;
 
 pub(crate) use self::ending::Ending;
 use super::contention::{Contention, SAVING_PER_MESSAGE, Sharing};
 use super::reasons;
 use super::subtransactions::Usage;
-use crate::pipeline::commit::drain;
 use crate::pipeline::delivery::{Verdict, Work};
 use crate::pipeline::nesting::count_joins;
 use crate::store::batch::{BatchStore, Boundaries, CONTENTION_THRESHOLD, Checking, Reason};
 use crate::store::errors::ErrorClass;
 use crate::store::interface::Condition;
 use crate::store::request::{execute, expect_reply, fetch_last_value};
+use crate::store::sqlx_internals::{begin_level, commit_level, drain, nested_levels, queue_rollback};
 use crate::store::timeout::{MAX_LOCK_WAIT, with_timeout};
 
 /// How long a handler may run in a shared transaction. It may be waiting for the group's own locks through another
@@ -134,7 +133,7 @@ impl GroupRun {
             return Ok(Ok(()));
         }
         for _ in 0..DB::SPARE_LEVELS {
-            DB::TransactionManager::begin(connection, None).await?;
+            begin_level::<DB>(connection).await?;
         }
         Ok(DB::share(connection, self.checking).await?.map(|boundaries| self.boundaries = Some(boundaries)))
     }
@@ -269,14 +268,14 @@ impl GroupRun {
         if verdict == Verdict::Commit && result.is_ok() {
             // Rollbacks would share a round trip, but only sqlx knows how much they undo.
             for _ in 0..spare_levels {
-                with_timeout(DB::TransactionManager::commit(connection)).await?;
+                with_timeout(commit_level::<DB>(connection)).await?;
             }
             if DB::COUNT_SAVEPOINTS.is_some() {
                 self.contention.set_group_size(self.usage().group_size());
             }
         } else if spare_levels > 0 {
             for _ in 0..spare_levels {
-                DB::TransactionManager::start_rollback(connection);
+                queue_rollback::<DB>(connection);
             }
             with_timeout(drain(connection)).await?;
         }
@@ -316,8 +315,4 @@ impl GroupRun {
         self.contention.restrict(Sharing::Alone, self.messages, self.start.elapsed());
         self.contention.report(reason, error);
     }
-}
-
-fn nested_levels<DB: BatchStore>(connection: &DB::Connection) -> usize {
-    DB::TransactionManager::get_transaction_depth(connection).saturating_sub(1)
 }

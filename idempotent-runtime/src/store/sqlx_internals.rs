@@ -1,0 +1,74 @@
+//! What the runtime assumes about sqlx beyond its documentation, and the only calls of its unstable interfaces:
+//! `TransactionManager`, which only `sqlx-core` exports, and `Connection::flush`, which is `#[doc(hidden)]`.
+//!
+//! Any release of sqlx may change these things, so a test pins each. sqlx calls a transaction and the nested transactions
+//! inside it *levels*. The tests are in `tests/suite`: in `sqlx_internals.rs`, or if the assumption names a database, in
+//! the file of that name in the database's folder. Those marked `docs` are in `tests/docs/nested.rs`.
+//!
+//! - `is_in_transaction` reads a count of the levels, and never asks the server. Plain SQL does not change it.
+//!   Test: `is_in_transaction_counts_only_sqlxs_own_calls`.
+//! - `TransactionManager` keeps the same count as `Transaction`.
+//!   Test: `the_transaction_manager_shares_its_levels_with_transaction`.
+//! - The savepoint of a nested level is `_sqlx_savepoint_N`, where N is its depth, and a rollback leaves it in place.
+//!   `postgres/nested.rs` names them in its SQL. Test: `savepoints_are_named_after_their_depth_and_survive_a_rollback`.
+//! - A nested `begin()` that fails or is cancelled rolls back one level too many.
+//!   Tests (`docs`): `a_cancelled_begin_on_postgres`, `a_cancelled_begin_on_mariadb`, `a_cancelled_begin_on_sqlite`.
+//! - On PostgreSQL, a nested `commit()` that is cancelled then rolls back to the name that it has released.
+//!   Test (`docs`): `a_cancelled_commit_is_silent_only_after_an_earlier_rollback`.
+//! - On PostgreSQL, dropping a transaction only queues its rollback, which `flush` or a ping sends.
+//!   Test: `a_dropped_transaction_is_rolled_back_by_flush_or_ping`.
+//! - On PostgreSQL, an unread error fails the next statement, which is not sent. Each `flush` reads one such error.
+//!   Test: `each_unread_error_fails_one_statement_or_flush`.
+//! - On PostgreSQL, `begin_with` sends its statement without waiting for earlier replies, but only at a count of zero.
+//!   Test: `begin_with_does_not_wait_for_earlier_replies`.
+//! - On MySQL, `begin_with` does wait for them, but first sends the rollbacks that are queued.
+//!   Test: `begin_with_sends_only_queued_rollbacks_before_it_waits`.
+//! - On SQLite, `begin()` resets the count if the transaction has ended.
+//!   Test: `begin_resets_the_count_after_the_transaction_has_ended`.
+
+use futures_util::FutureExt as _;
+use sqlx::{Connection, Database};
+use sqlx_core::transaction::TransactionManager as _;
+
+use super::interface::Reply;
+
+/// Returns the number of levels inside the outermost.
+pub(crate) fn nested_levels<DB: Database>(connection: &DB::Connection) -> usize {
+    DB::TransactionManager::get_transaction_depth(connection).saturating_sub(1)
+}
+
+/// Begins a level that, unlike a `Transaction`, does not borrow the connection.
+pub(crate) fn begin_level<DB: Database>(connection: &mut DB::Connection) -> impl Reply<()> {
+    DB::TransactionManager::begin(connection, None)
+}
+
+/// Commits the innermost level.
+pub(crate) fn commit_level<DB: Database>(connection: &mut DB::Connection) -> impl Reply<()> {
+    DB::TransactionManager::commit(connection)
+}
+
+/// Queues the rollback of the innermost level, as dropping a `Transaction` does.
+pub(crate) fn queue_rollback<DB: Database>(connection: &mut DB::Connection) {
+    DB::TransactionManager::start_rollback(connection);
+}
+
+/// Sends the rollback of every level without waiting for any reply. On PostgreSQL, it also sends `sql` after that.
+pub(super) fn roll_back_now<DB: Database>(connection: &mut DB::Connection, sql: &'static str) {
+    while connection.is_in_transaction() {
+        queue_rollback::<DB>(connection);
+    }
+    connection.begin_with(sql).now_or_never();
+}
+
+/// Sends what is queued, and reads the outstanding replies up to the first error.
+pub(super) fn flush(connection: &mut impl Connection) -> impl Reply<()> {
+    connection.flush()
+}
+
+/// Reads the replies that a handler left unread, and returns their first error. sqlx would give each error to a later
+/// statement, and not send that statement.
+pub(crate) async fn drain(connection: &mut impl Connection) -> sqlx::Result<()> {
+    let first = flush(connection).await;
+    while let Err(sqlx::Error::Database(_)) = flush(connection).await {}
+    first
+}

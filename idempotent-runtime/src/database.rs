@@ -1,9 +1,9 @@
 //! The public `Database` trait, and the boxed entry points to the pipeline.
 
+use futures_util::future::BoxFuture;
 use sqlx::Transaction;
 use tracing::{Instrument as _, Span};
 
-use crate::boxed::Boxed;
 use crate::pipeline::attempt::{Attempts, Next, Unclaimed};
 use crate::pipeline::commit::Claimed;
 use crate::pipeline::delivery::{Delivery, Verdict};
@@ -45,7 +45,12 @@ impl<DB: Database> Joinable for Transaction<'_, DB> {
     }
 }
 
-fn boxed<'a, T>(span: Span, step: impl Future<Output = T> + Send + 'a) -> Boxed<'a, T> {
+/// Erases the type of a step's future.
+///
+/// To prove that a caller's future is `Send`, the compiler visits every future inside it, even through a plain `Box`. The
+/// next trait solver counts each of them towards the recursion limit of the caller's crate. That is why the deepest
+/// futures, here and elsewhere in this crate, are a `BoxFuture`.
+fn boxed<'a, T>(span: Span, step: impl Future<Output = T> + Send + 'a) -> BoxFuture<'a, T> {
     Box::pin(step.instrument(span))
 }
 
@@ -57,31 +62,31 @@ pub(crate) trait BoxedSteps: BatchStore + Schema {
     fn begin_and_claim<'a, 'c: 'a>(
         attempts: &'c mut Attempts<'_, Self>,
         delivery: &'a mut Delivery<'_>,
-    ) -> Boxed<'a, Result<Claimed<'c, Self>, Unclaimed>>;
+    ) -> BoxFuture<'a, Result<Claimed<'c, Self>, Unclaimed>>;
 
     fn finish<'a, 'c: 'a>(
         claimed: Claimed<'c, Self>,
         delivery: &'a mut Delivery<'_>,
         verdict: Verdict,
-    ) -> Boxed<'a, sqlx::Result<()>>;
+    ) -> BoxFuture<'a, sqlx::Result<()>>;
 
     fn resolve<'a>(
         attempts: &'a mut Attempts<'_, Self>,
         delivery: &'a mut Delivery<'_>,
         unclaimed: Unclaimed,
-    ) -> Boxed<'a, sqlx::Result<Next>>;
+    ) -> BoxFuture<'a, sqlx::Result<Next>>;
 
     fn claim_in_savepoint<'a>(
         connection: &'a mut Self::Connection,
         delivery: &'a mut Delivery<'_>,
-    ) -> Boxed<'a, sqlx::Result<Option<Joined>>>;
+    ) -> BoxFuture<'a, sqlx::Result<Option<Joined>>>;
 
     fn finish_savepoint<'a>(
         connection: &'a mut Self::Connection,
         delivery: &'a Delivery<'_>,
         joined: Joined,
         verdict: Verdict,
-    ) -> Boxed<'a, sqlx::Result<()>>;
+    ) -> BoxFuture<'a, sqlx::Result<()>>;
 }
 
 macro_rules! impl_database {
@@ -104,7 +109,7 @@ macro_rules! impl_database {
             fn begin_and_claim<'a, 'c: 'a>(
                 attempts: &'c mut Attempts<'_, Self>,
                 delivery: &'a mut Delivery<'_>,
-            ) -> Boxed<'a, Result<Claimed<'c, Self>, Unclaimed>> {
+            ) -> BoxFuture<'a, Result<Claimed<'c, Self>, Unclaimed>> {
                 boxed(delivery.span.clone(), attempts.begin_and_claim(delivery))
             }
 
@@ -112,7 +117,7 @@ macro_rules! impl_database {
                 claimed: Claimed<'c, Self>,
                 delivery: &'a mut Delivery<'_>,
                 verdict: Verdict,
-            ) -> Boxed<'a, sqlx::Result<()>> {
+            ) -> BoxFuture<'a, sqlx::Result<()>> {
                 boxed(delivery.span.clone(), claimed.finish(delivery, verdict))
             }
 
@@ -120,14 +125,14 @@ macro_rules! impl_database {
                 attempts: &'a mut Attempts<'_, Self>,
                 delivery: &'a mut Delivery<'_>,
                 unclaimed: Unclaimed,
-            ) -> Boxed<'a, sqlx::Result<Next>> {
+            ) -> BoxFuture<'a, sqlx::Result<Next>> {
                 boxed(delivery.span.clone(), attempts.resolve(delivery, unclaimed))
             }
 
             fn claim_in_savepoint<'a>(
                 connection: &'a mut Self::Connection,
                 delivery: &'a mut Delivery<'_>,
-            ) -> Boxed<'a, sqlx::Result<Option<Joined>>> {
+            ) -> BoxFuture<'a, sqlx::Result<Option<Joined>>> {
                 boxed(
                     delivery.span.clone(),
                     crate::pipeline::savepoint::claim_in_savepoint::<Self>(connection, delivery),
@@ -139,7 +144,7 @@ macro_rules! impl_database {
                 delivery: &'a Delivery<'_>,
                 joined: Joined,
                 verdict: Verdict,
-            ) -> Boxed<'a, sqlx::Result<()>> {
+            ) -> BoxFuture<'a, sqlx::Result<()>> {
                 boxed(
                     delivery.span.clone(),
                     crate::pipeline::savepoint::finish_savepoint::<Self>(connection, delivery, joined, verdict),

@@ -109,7 +109,6 @@
 #[path = "private.rs"]
 pub mod __private;
 mod api;
-mod boxed;
 mod catalog;
 mod claim;
 mod database;

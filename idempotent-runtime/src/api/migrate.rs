@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use sqlx::Pool;
 use tokio::time::{Instant, sleep};
 
 use super::renames::warn_about_renames;
-use crate::boxed::Boxed;
 use crate::catalog::log_collisions;
 use crate::database::Database;
 use crate::store::guard::{ConnectionGuard, read};
@@ -123,7 +123,10 @@ pub async fn migrate_in(pool: &sqlx::PgPool, schema: &str) -> sqlx::Result<()> {
     Err(sqlx::Error::InvalidArgument(format!("invalid schema name {schema:?}: {problem}")))
 }
 
-fn migrate_with_retries<'a, DB: Database>(pool: &'a Pool<DB>, schema: Option<&'a str>) -> Boxed<'a, sqlx::Result<()>> {
+fn migrate_with_retries<'a, DB: Database>(
+    pool: &'a Pool<DB>,
+    schema: Option<&'a str>,
+) -> BoxFuture<'a, sqlx::Result<()>> {
     Box::pin(async move {
         log_collisions();
         let start = Instant::now();

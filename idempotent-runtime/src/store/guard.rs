@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use sqlx::pool::PoolConnection;
 use sqlx::{Connection as _, Pool};
 use tokio::task::JoinHandle;
@@ -11,7 +12,6 @@ use super::errors::ErrorClass;
 use super::interface::{Condition, Store};
 use super::request::execute;
 use super::timeout::{CHECK_CLEANUP_TIMEOUT, CLEANUP_TIMEOUT, RETRY_TIMEOUT, with_timeout};
-use crate::boxed::Boxed;
 
 /// A pooled connection that is recovered or closed on drop, unless it was marked clean.
 ///
@@ -37,7 +37,7 @@ pub(crate) struct Cleanup {
 impl<DB: Store> ConnectionGuard<DB> {
     pub(crate) async fn acquire(pool: &Pool<DB>) -> sqlx::Result<Self> {
         // Boxed, because it is by far the largest part of the futures around it, which are copied when they move.
-        let acquire: Boxed<'_, _> = Box::pin(pool.acquire());
+        let acquire: BoxFuture<'_, _> = Box::pin(pool.acquire());
         Ok(Self { connection: Some(acquire.await?), cleanup: Cleanup::default() })
     }
 

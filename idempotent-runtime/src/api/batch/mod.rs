@@ -7,6 +7,7 @@ mod progress;
 use std::panic::AssertUnwindSafe;
 
 use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use sqlx::{Pool, Transaction};
 use tokio::time::{Instant, error::Elapsed, timeout};
 use tracing::Instrument as _;
@@ -16,7 +17,6 @@ use self::messages::{Failure, Group};
 use self::progress::Progress;
 use super::call::{Call, Codec};
 use super::process::process;
-use crate::boxed::Boxed;
 use crate::claim::Claim;
 use crate::database::Database;
 use crate::outcome::Outcome;
@@ -113,7 +113,7 @@ where
         let call = Call::new(delivery, None);
         let mut finished = process(pool, call, async move |tx, work| pass.run(tx, work).await).await;
         if finished.delivery.work.condition == Some(Condition::Unusable) {
-            let confirm: Boxed<'_, _> = Box::pin(confirm_rollback(pool, &finished.delivery));
+            let confirm: BoxFuture<'_, _> = Box::pin(confirm_rollback(pool, &finished.delivery));
             let confirmed = confirm.await;
             finished.record_step(confirmed);
         }

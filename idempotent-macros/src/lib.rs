@@ -1,8 +1,8 @@
 //! The macros of `idempotent-runtime`, which re-exports them. Depend on that crate instead of this one: the generated
 //! code uses its private items, and the two are released together.
 
-// Start reading at `attribute`, which runs the stages `parse`, `validate`, `warnings` and `expand`. A stage imports only
-// from earlier stages and from `errors`, `runtime` and `syntax`.
+// Start reading at `attribute`, which runs the stages `parse`, `validate` and `expand`. A stage imports only from earlier
+// stages and from `errors`, `runtime` and `syntax`. `expand` also calls `warnings`, whose code it adds to the handler's.
 mod attribute;
 mod errors;
 mod expand;

@@ -11,6 +11,9 @@ use super::waiting::Queues;
 use crate::store::interface::Server;
 
 /// By the address of the connect options, which all clones of a pool share.
+///
+/// `Pool::set_connect_options` therefore starts the pool's state afresh. That is harmless: the server is asked for its
+/// kind again, and no result depends on the queues or on what batches have learned.
 static POOLS: Mutex<BTreeMap<usize, PoolState>> = Mutex::new(BTreeMap::new());
 
 pub(super) struct PoolState {

@@ -285,6 +285,9 @@ impl GroupRun {
     async fn send_after_all<DB: BatchStore>(&self, connection: &mut DB::Connection) -> sqlx::Result<()> {
         // After a handler has cancelled a ping or a `COPY`, replies no longer match their requests, and the later
         // handlers have read the wrong rows. The commit's own marker would show that too late.
+        //
+        // The value is arbitrary, so that no late reply to a handler's query is likely to equal it. It is a number
+        // because one statement serves every database, and MySQL would convert text to the connection's character set.
         const MARKER: &str = "73190465";
 
         let Some(Boundaries { after_all, .. }) = &self.boundaries else { return Ok(()) };

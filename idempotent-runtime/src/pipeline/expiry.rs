@@ -47,3 +47,36 @@ fn check_timestamp(claim: &Claim, now: i64) -> sqlx::Result<()> {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::{Claim, Error, MAX_CLOCK_SKEW, check_timestamp};
+
+    const NOW: i64 = 1_700_000_000_000_000;
+    const MINUTE: i64 = 60_000_000;
+
+    fn check(claim: &Claim, occurred_at: i64) -> sqlx::Result<()> {
+        let claim = Claim { occurred_at: Some(occurred_at), ..claim.clone().retention(Duration::from_mins(1)) };
+        check_timestamp(&claim, NOW)
+    }
+
+    #[test]
+    fn only_a_message_with_a_key_expires() {
+        let claim = Claim::new("tests", "m").unwrap();
+        check(&claim, NOW - MINUTE).unwrap();
+        let error = check(&claim, NOW - MINUTE - 1).unwrap_err();
+        assert!(matches!(Error::find(&error), Some(Error::Expired { .. })), "{error}");
+        check(&Claim::in_sequence("tests", "entity", 1).unwrap(), 0).unwrap();
+    }
+
+    #[test]
+    fn only_a_message_with_a_position_is_refused_for_being_ahead() {
+        let claim = Claim::in_sequence("tests", "entity", 1).unwrap();
+        check(&claim, NOW + MAX_CLOCK_SKEW).unwrap();
+        let error = check(&claim, NOW + MAX_CLOCK_SKEW + 1).unwrap_err();
+        assert!(matches!(Error::find(&error), Some(Error::FutureTimestamp { .. })), "{error}");
+        check(&Claim::new("tests", "m").unwrap(), i64::MAX).unwrap();
+    }
+}

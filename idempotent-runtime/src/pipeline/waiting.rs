@@ -115,7 +115,28 @@ pub(crate) async fn back_off(elapsed: Duration) {
 
 #[cfg(test)]
 mod tests {
-    use super::{Arc, Queues};
+    use super::{Arc, Duration, Instant, Queue, Queues};
+
+    #[test]
+    fn the_wait_counts_from_the_arrival_or_from_a_new_holder() {
+        let start = Instant::now();
+        let at = |second| start + Duration::from_secs(second);
+        // The seconds at which the queue was blocked, the claim was last seen held, and the delivery arrived.
+        let table = [
+            ("nobody has been blocked", None, None, 0, false),
+            ("no attempt has given up yet", Some(0), None, 0, false),
+            ("held for just the wait", Some(0), Some(5), 0, false),
+            ("held for longer", Some(0), Some(6), 0, true),
+            ("the delivery arrived later", Some(0), Some(6), 2, false),
+            ("the delivery arrived after the last attempt", Some(0), Some(6), 20, false),
+            ("a new holder took over", Some(4), Some(8), 0, false),
+            ("the new holder is slow too", Some(4), Some(10), 0, true),
+        ];
+        for (situation, blocked_since, held_at, arrival, has_outlasted) in table {
+            let queue = Queue { blocked_since: blocked_since.map(at), held_at: held_at.map(at) };
+            assert_eq!(queue.has_outlasted(at(arrival), Duration::from_secs(5)), has_outlasted, "{situation}");
+        }
+    }
 
     #[test]
     fn only_queues_that_have_ended_are_forgotten() {

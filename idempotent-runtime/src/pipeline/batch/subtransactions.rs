@@ -29,3 +29,23 @@ impl Usage {
         (PLANNED * self.messages).checked_div(self.subtransactions).unwrap_or(usize::MAX)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::Usage;
+
+    #[test]
+    fn a_group_stops_before_the_message_that_would_pass_the_limit() {
+        let two_each = |messages| Usage { subtransactions: 2 * messages, messages };
+        assert!(!two_each(23).is_too_high(100));
+        assert!(two_each(24).is_too_high(100));
+        assert!(!two_each(24).is_too_high(24), "no message follows");
+        assert!(two_each(25).is_too_high(25));
+    }
+
+    #[test]
+    fn the_planned_size_follows_what_a_message_uses() {
+        let sizes = [0, 10, 40, 330].map(|subtransactions| Usage { subtransactions, messages: 10 }.group_size());
+        assert_eq!(sizes, [usize::MAX, 32, 8, 0]);
+    }
+}

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use idempotent_runtime::migrate;
-use servers::{Cut, Proxy, Server, eventually};
+use servers::{Cut, Proxy, Server, eventually, log};
 use sqlx::{MySql, MySqlPool, PgPool, Pool, Postgres};
 use tokio::time;
 use url::Url;
 
 use crate::harness::{Engine, TestDb};
 use crate::interruptions::{SLOW_DDL, skip_time};
-use crate::log;
 
 /// More than it takes to give up on a dead connection.
 const PROBES: u32 = 10;

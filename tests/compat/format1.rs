@@ -2,12 +2,11 @@
 
 use futures_util::future::{join_all, try_join_all};
 use idempotent_runtime::{Outcome, migrate, purge};
-use servers::{Server, eventually};
+use servers::{Server, eventually, log};
 use sqlx::{Executor as _, MySql, PgPool, Postgres, Sqlite};
 
 use crate::frozen::messages::{OBSERVED_AT, PAYMENTS, consume, observe, pay, plain};
 use crate::harness::{Engine, TestDb, assert_fixture_is_effective, assert_not_migrated};
-use crate::log;
 
 test_on_all_databases!(
     the_upgrade_keeps_every_row,

@@ -2,12 +2,12 @@
 
 use futures_util::future::try_join_all;
 use idempotent_runtime::{Outcome, migrate, migrate_in};
+use servers::log;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{PgPool, Postgres};
 
 use crate::frozen::messages::plain;
 use crate::harness::{Engine, TestDb};
-use crate::log;
 
 type Db = TestDb<Postgres>;
 

@@ -8,14 +8,13 @@ use std::time::Duration;
 use std::{env, io};
 
 use idempotent_runtime::{migrate, purge};
-use servers::{Cut, Proxy, eventually};
+use servers::{Cut, Proxy, eventually, log};
 use sqlx::sqlite::SqlitePoolOptions;
 use sqlx::{MySql, Pool, Postgres, Sqlite};
 use tokio::process::Command;
 use tokio::time::{self, sleep};
 
 use crate::harness::{Engine, TestDb, assert_fixture_is_effective, migrator};
-use crate::log;
 
 test_on_all_databases!(the_upgrade_resumes_after_any_step, the_upgrade_can_be_cancelled_at_any_await);
 

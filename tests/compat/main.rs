@@ -35,7 +35,6 @@ mod frozen_d256b76;
 mod harness;
 mod hidden_tables;
 mod interruptions;
-mod log;
 mod nanoseconds;
 mod privileges;
 mod renames;

@@ -1,12 +1,12 @@
 //! Accounts without DDL rights.
 
 use idempotent_runtime::{Outcome, migrate};
+use servers::log;
 use sqlx::{MySql, Pool, Postgres};
 use url::Url;
 
 use crate::frozen::messages::plain;
 use crate::harness::{Engine, TestDb, assert_fixture_is_effective, assert_not_migrated};
-use crate::log;
 
 /// Connects with a new account that may only read and write the rows of the two tables.
 pub(crate) async fn restricted<DB: Engine>(db: &TestDb<DB>) -> Pool<DB> {

@@ -1,10 +1,10 @@
 //! `migrate` warns about a handler that seems to have been renamed.
 
 use idempotent_runtime::{Claim, Database, deliver, deliver_each, idempotent, migrate};
+use servers::log;
 use sqlx::Transaction;
 
 use crate::harness::{Engine, TestDb};
-use crate::log;
 
 test_on_all_databases!(rows_under_an_unused_name_cause_a_warning, other_rows_cause_none);
 

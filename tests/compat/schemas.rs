@@ -2,12 +2,11 @@
 
 use futures_util::future::try_join_all;
 use idempotent_runtime::{Outcome, migrate, migrate_in};
-use servers::Server;
+use servers::{Server, log};
 use sqlx::{PgPool, Postgres};
 
 use crate::frozen::messages::plain;
 use crate::harness::{Engine as _, TestDb, assert_fixture_is_effective, assert_not_migrated};
-use crate::log;
 use crate::privileges::restricted;
 
 type Db = TestDb<Postgres>;

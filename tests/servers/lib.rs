@@ -1,4 +1,4 @@
-//! Databases and servers for the tests.
+//! Databases, servers and other helpers that the tests share.
 //!
 //! [`Database`] is an empty database for one test. Each test process starts a private PostgreSQL or MariaDB [`Server`]
 //! on first use, which stops when the process exits. To use an existing server instead, set one of these variables to
@@ -18,6 +18,9 @@
 mod broker;
 mod database;
 mod fixture;
+#[cfg(feature = "frozen-clock")]
+mod frozen_clock;
+pub mod log;
 mod port;
 mod process;
 mod program;
@@ -31,6 +34,8 @@ mod wait;
 pub use broker::{ACCOUNT, Broker, BrokerTest, MISSING_ACCOUNT};
 pub use database::Database;
 pub use fixture::PostgresFixture;
+#[cfg(feature = "frozen-clock")]
+pub use frozen_clock::FrozenClock;
 pub use port::free_port;
 pub use proxy::{Cut, Proxy};
 pub use psql::psql;

@@ -1,9 +1,9 @@
 //! `migrate` logs an error if a table was altered so that it cannot keep the guarantees, and only then.
 
 use idempotent_runtime::migrate;
+use servers::log;
 
 use crate::suite::harness::World;
-use crate::suite::log;
 
 pub(crate) const CLAIMS: &str = "`processed_messages`";
 pub(crate) const POSITIONS: &str = "`processed_messages_positions`";

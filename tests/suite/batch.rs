@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::SystemTime;
 
 use idempotent_runtime::{Claim, Disposition, Error, Outcome, Ties, deliver_batch, idempotent};
+use servers::FrozenClock;
 use sqlx::pool::PoolOptions;
 use sqlx::{Executor as _, Transaction};
 
 use crate::Db;
-use crate::suite::frozen_clock::FrozenClock;
 use crate::suite::harness::{After, World, claim, drop_after, random, record};
 
 #[derive(Clone, Copy, Debug)]
@@ -265,7 +265,7 @@ async fn a_database_failure_does_not_hide_an_early_commit() {
 pub(crate) fn reasons_for_not_sharing(text: &str) -> usize {
     let is_reason =
         |line: &&str| [" INFO ", "batches share less", "remedy=", text].iter().all(|part| line.contains(part));
-    super::log::text().lines().filter(is_reason).count()
+    servers::log::text().lines().filter(is_reason).count()
 }
 
 #[idempotent(key = "{id}", batch(name = "hold_buffers", over = "id"))]

@@ -2,11 +2,11 @@
 
 use idempotent_runtime::{Claim, Error, Outcome, deliver, idempotent, migrate, position, purge};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
+use servers::log;
 use sqlx::Transaction;
 
 use crate::Db;
 use crate::suite::harness::{World, claim, record};
-use crate::suite::log;
 
 #[idempotent(key = "{id}", sender = "stripe")]
 async fn from_stripe(tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<()> {

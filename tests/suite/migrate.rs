@@ -1,13 +1,13 @@
 //! `migrate` at startup. Upgrades, schemas and foreign tables are tested in `tests/compat`.
 
 use idempotent_runtime::{Error, Outcome, idempotent, is_transient, migrate};
+use servers::log;
 use sqlx::Transaction;
 use sqlx::pool::PoolOptions;
 use tokio::task::JoinSet;
 
 use crate::Db;
 use crate::suite::harness::{World, beginning_with, deliver_to, record};
-use crate::suite::log;
 
 #[tokio::test]
 async fn sixteen_instances_migrate_at_once() {

@@ -5,13 +5,13 @@ use std::panic::AssertUnwindSafe;
 
 use futures_util::FutureExt as _;
 use idempotent_runtime::{Claim, Error, Outcome, deliver_batch, idempotent, join};
+use servers::log;
 use sqlx::{Connection as _, Executor as _, Transaction};
 use tokio::sync::Notify;
 
 use crate::Db;
 use crate::suite::batch::labels;
 use crate::suite::harness::{Tx, World, claim, deliver_to, drop_after, record};
-use crate::suite::log;
 
 /// Cancels a joined delivery after its first write, as a timeout would.
 pub(crate) async fn cancel_join(tx: &mut Tx<'_>, claim: &Claim) -> sqlx::Result<()> {

@@ -5,14 +5,13 @@ use std::collections::HashMap;
 use std::time::{Duration, SystemTime};
 
 use idempotent_runtime::{Claim, deliver, deliver_batch, deliver_each, join, join_each, join_replay, replay};
+use servers::{FrozenClock, log};
 use sqlx::{Connection as _, Executor as _};
 
 use crate::Db;
 use crate::suite::batch::labels;
 use crate::suite::disposition::WRAPPERS;
-use crate::suite::frozen_clock::FrozenClock;
 use crate::suite::harness::{Tx, claim, deliver_to, record};
-use crate::suite::log;
 use crate::suite::payout::{
     assert_outlived, assert_paid_once, assert_retried, bank, most_payments, pay, pay_carelessly,
 };

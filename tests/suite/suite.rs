@@ -13,14 +13,10 @@ mod disposition;
 mod duplicates;
 mod each;
 mod fingerprint;
-#[path = "../docs/handlers/batches/frozen_clock.rs"]
-pub(crate) mod frozen_clock;
 pub(crate) mod harness;
 mod join;
 mod keys;
 mod lasting_errors;
-#[path = "../compat/log.rs"]
-pub(crate) mod log;
 mod migrate;
 pub(crate) mod nesting;
 mod occurred_at;

@@ -8,11 +8,11 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use idempotent_runtime::{Claim, deliver, deliver_batch, deliver_each, join};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
+use servers::log;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use crate::suite::harness::{World, claim};
-use crate::suite::log;
 
 /// Runs `work`, and returns the counts of its messages by outcome. Counters that stay at zero are left out.
 async fn count_outcomes(work: impl Future<Output = ()>) -> Vec<String> {

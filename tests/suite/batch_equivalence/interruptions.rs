@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use idempotent_runtime::position;
-use servers::eventually;
+use servers::{FrozenClock, eventually};
 use sqlx::{Connection as _, Executor as _, MySqlConnection};
 use tokio::time::{advance, pause, resume};
 
@@ -15,7 +15,6 @@ use super::script::Step::{
     TakeItem, Write,
 };
 use super::script::{INSERT_ORPHAN, Message, Step, VIOLATE_UNIQUE};
-use crate::suite::frozen_clock::FrozenClock;
 
 /// Returns the good messages `a` and `b`, and at `index` the message `bad`.
 fn among_good_messages(index: usize, steps: &[Step]) -> Vec<Message> {

@@ -3,12 +3,11 @@
 use std::collections::HashSet;
 
 use idempotent_runtime::{Claim, deliver_batch};
-use servers::{Cut, Proxy};
+use servers::{Cut, Proxy, log};
 use sqlx::{Executor as _, PgPool};
 
 use crate::suite::batch::reasons_for_not_sharing;
 use crate::suite::harness::{World, record};
-use crate::suite::log;
 
 #[tokio::test]
 async fn smaller_batches_find_the_message_that_violates_a_deferred_constraint() {

@@ -1,12 +1,11 @@
 //! sqlx may rename its savepoints in any release. A proxy renames them here.
 
 use idempotent_runtime::{Claim, deliver_batch};
-use servers::Proxy;
+use servers::{Proxy, log};
 use sqlx::{Connection as _, PgPool};
 
 use crate::suite::batch::{labels, reasons_for_not_sharing};
 use crate::suite::harness::{World, drop_after, record};
-use crate::suite::log;
 
 #[tokio::test]
 async fn processed_messages_keep_their_effects() {

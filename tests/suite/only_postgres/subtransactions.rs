@@ -5,13 +5,12 @@ use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use idempotent_runtime::{Claim, deliver_batch, join};
+use servers::{FrozenClock, log};
 use sqlx::{Connection as _, Executor as _};
 use tokio::time::resume;
 
 use crate::suite::batch::reasons_for_not_sharing;
-use crate::suite::frozen_clock::FrozenClock;
 use crate::suite::harness::{Tx, World, record};
-use crate::suite::log;
 
 /// Each open subtransaction that has written holds one of these locks, and so does the transaction itself.
 const COUNT_LOCKS: &str = "SELECT count(*) FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'transactionid'";

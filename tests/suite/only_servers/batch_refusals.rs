@@ -1,13 +1,12 @@
 //! A server may refuse what only a shared transaction asks of it. That is no outage.
 
 use idempotent_runtime::{Claim, Error, deliver_batch};
-use servers::Proxy;
+use servers::{Proxy, log};
 use sqlx::Pool;
 
 use crate::Db;
 use crate::suite::batch::{labels, reasons_for_not_sharing};
 use crate::suite::harness::{World, record};
-use crate::suite::log;
 
 /// Delivers through a proxy that turns a part of a statement into a syntax error.
 async fn assert_runs_alone(refused: &str) {

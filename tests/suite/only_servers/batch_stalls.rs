@@ -4,13 +4,12 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use idempotent_runtime::{Claim, Isolation, deliver_batch};
+use servers::{FrozenClock, log};
 use sqlx::Executor as _;
 use tokio::time::{resume, timeout};
 
 use crate::suite::batch::{labels, reasons_for_not_sharing};
-use crate::suite::frozen_clock::FrozenClock;
 use crate::suite::harness::{World, record};
-use crate::suite::log;
 
 const UPDATE: &str = "UPDATE counters SET calls = calls + 1 WHERE id = 1";
 

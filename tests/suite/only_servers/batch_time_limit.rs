@@ -5,7 +5,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use idempotent_runtime::{Claim, Disposition, Error, Outcome, deliver_batch};
-use servers::{Cut, Proxy, eventually};
+use servers::{Cut, FrozenClock, Proxy, eventually};
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Pool};
 use tokio::time::{resume, timeout};
@@ -13,7 +13,6 @@ use url::Url;
 
 use crate::Db;
 use crate::suite::batch::labels;
-use crate::suite::frozen_clock::FrozenClock;
 use crate::suite::harness::{Tx, World, drop_after, record};
 
 const IS_POSTGRES: bool = matches!(<Db as sqlx::Database>::NAME.as_bytes(), b"PostgreSQL");

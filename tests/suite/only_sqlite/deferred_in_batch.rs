@@ -1,12 +1,12 @@
 //! A deferred foreign key is checked for each message of a batch, in whichever schema it is.
 
 use idempotent_runtime::{Claim, deliver_batch};
+use servers::log;
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _};
 
 use crate::suite::batch::{labels, reasons_for_not_sharing};
 use crate::suite::harness::World;
-use crate::suite::log;
 
 #[tokio::test]
 async fn a_later_message_does_not_repair_a_violation() {

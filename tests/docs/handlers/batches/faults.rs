@@ -4,11 +4,11 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use idempotent_runtime::{Claim, Disposition, Error, Outcome, dead_letter, deliver_batch};
+use servers::FrozenClock;
 use sqlx::{AssertSqlSafe, Database as _, Executor as _, Pool, Transaction};
 
 use self::Body::{Commit, Ddl, Good, Malformed, Retryable, Rollback, RollbackThenWrite};
 use super::{Db, database};
-use crate::handlers::batches::frozen_clock::FrozenClock;
 
 /// The page's name for the pool.
 type PgPool = Pool<Db>;

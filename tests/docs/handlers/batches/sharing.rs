@@ -1,11 +1,9 @@
 //! Items from the list of what messages share. Each test compares a batch with single deliveries, and tries the remedy.
 
 use idempotent_runtime::{Claim, Outcome, dead_letter, deliver, deliver_batch, idempotent};
-use servers::Database;
+use servers::{Database, FrozenClock};
 use sqlx::postgres::PgListener;
 use sqlx::{Executor as _, MySqlPool, MySqlTransaction, PgPool, PgTransaction};
-
-use super::frozen_clock::FrozenClock;
 
 fn values<T>(results: sqlx::Result<Vec<sqlx::Result<Outcome<T>>>>) -> Vec<T> {
     results.unwrap().into_iter().map(value).collect()

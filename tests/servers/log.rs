@@ -21,17 +21,20 @@ impl io::Write for Writer {
 }
 
 /// Starts with an empty log. The subscriber is global because `tracing` caches, for all threads, whether anyone listens.
-pub(crate) fn start() {
+pub fn start() {
     static INSTALL: Once = Once::new();
     INSTALL.call_once(|| tracing_subscriber::fmt().with_ansi(false).with_writer(|| Writer).init());
     LOG.take();
 }
 
 /// Returns whether one line contains all of these texts.
-pub(crate) fn has_line(texts: &[&str]) -> bool {
+#[must_use]
+pub fn has_line(texts: &[&str]) -> bool {
     text().lines().any(|line| texts.iter().all(|text| line.contains(text)))
 }
 
-pub(crate) fn text() -> String {
+/// Returns the log since [`start`].
+#[must_use]
+pub fn text() -> String {
     LOG.with_borrow(|log| String::from_utf8_lossy(log).into_owned())
 }

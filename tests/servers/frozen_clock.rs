@@ -7,12 +7,14 @@ use std::time::Duration;
 const LIMIT: Duration = Duration::from_mins(5);
 
 /// Stops tokio's clock while it lives. The library times each body, and stops sharing if one seems slow.
-pub(crate) struct FrozenClock {
+pub struct FrozenClock {
     _release: Sender<()>,
 }
 
 impl FrozenClock {
-    pub(crate) fn start() -> Self {
+    /// Stops the clock of the current runtime.
+    #[must_use]
+    pub fn start() -> Self {
         let (release, released) = channel();
         // A paused clock jumps ahead whenever the runtime is idle, unless a blocking task is running.
         tokio::task::spawn_blocking(move || released.recv_timeout(LIMIT));

@@ -1,10 +1,15 @@
-//! Concurrent and cancelled purges, and purges of many batches.
+//! Concurrent and cancelled purges, purges of many batches, and `purge_every`.
 
-use idempotent_runtime::{deliver_each, purge};
+use std::time::{Duration, Instant};
+
+use idempotent_runtime::{deliver_each, purge, purge_every};
 use sqlx::pool::PoolOptions;
+use tokio::time::{sleep, timeout};
 
 use crate::Db;
 use crate::suite::harness::{World, beginning_with, claim, drop_after, record};
+
+const SECOND: Duration = Duration::from_secs(1);
 
 impl World {
     /// Stores `count` expired claims, and one that has not expired.
@@ -56,4 +61,31 @@ async fn one_purge_deletes_claims_that_share_expiries() {
     }
     assert_eq!(purge(&world.pool).await.unwrap(), total);
     assert_eq!(world.claims().await, 1);
+}
+
+#[tokio::test]
+async fn purge_every_waits_one_interval_before_starting() {
+    let world = World::new().await;
+    assert!(world.deliver("m").await.unwrap().is_processed());
+    world.run("UPDATE processed_messages SET expires_at = '2001-01-01 00:00:00'").await;
+    let start = Instant::now();
+    // A zero interval is raised to one second.
+    let purging = tokio::spawn(purge_every(world.pool.clone(), Duration::ZERO));
+    while world.claims().await == 1 {
+        sleep(Duration::from_millis(10)).await;
+    }
+    assert!(start.elapsed() >= SECOND, "{:?}", start.elapsed());
+    world.pool.close().await;
+    timeout(10 * SECOND, purging).await.expect("the task should stop when the pool closes").unwrap();
+}
+
+#[tokio::test]
+async fn purge_every_stops_when_the_pool_closes() {
+    let world = World::new().await;
+    let purging = tokio::spawn(purge_every(world.pool.clone(), Duration::MAX));
+    tokio::task::yield_now().await;
+    assert!(!purging.is_finished());
+    world.pool.close().await;
+    timeout(10 * SECOND, purging).await.expect("the task should stop when the pool closes").unwrap();
+    timeout(10 * SECOND, purge_every(world.pool.clone(), Duration::MAX)).await.expect("the pool is closed already");
 }

@@ -59,9 +59,8 @@ async fn message_delivered_to_every_node_has_one_effect() {
             });
         }
         for name in signals {
-            while world.effects().await < messages.start + MESSAGES / 3 {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
+            let a_third = messages.start + MESSAGES / 3;
+            eventually("a third has taken effect", async || world.effects().await >= a_third).await;
             signal(name).await;
             // The cluster evicts an unresponsive node after five seconds.
             tokio::time::sleep(Duration::from_secs(10)).await;

@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 
 use idempotent_runtime::{deliver_each, purge, purge_every};
+use servers::eventually;
 use sqlx::pool::PoolOptions;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::Db;
 use crate::suite::harness::{World, beginning_with, claim, drop_after, record};
@@ -71,9 +72,7 @@ async fn purge_every_waits_one_interval_before_starting() {
     let start = Instant::now();
     // A zero interval is raised to one second.
     let purging = tokio::spawn(purge_every(world.pool.clone(), Duration::ZERO));
-    while world.claims().await == 1 {
-        sleep(Duration::from_millis(10)).await;
-    }
+    eventually("the claim is purged", async || world.claims().await == 0).await;
     assert!(start.elapsed() >= SECOND, "{:?}", start.elapsed());
     world.pool.close().await;
     timeout(10 * SECOND, purging).await.expect("the task should stop when the pool closes").unwrap();

@@ -17,6 +17,10 @@ pub(crate) fn write_code_blocks() -> io::Result<()> {
         if entry.path().extension().is_some_and(|extension| extension == "md") {
             let page = fs::read_to_string(entry.path())?;
             let blocks = markdown::code_blocks(&page, "rust");
+            if blocks.is_empty() && page.lines().any(|line| line == "```rust") {
+                let problem = format!("extracted no code from {}: its lines must end in LF", entry.path().display());
+                return Err(io::Error::other(problem));
+            }
             let path = output.join(entry.file_name());
             fs::write(path.with_extension("rs"), blocks.join("\n"))?;
             for (index, block) in blocks.iter().enumerate() {

@@ -1,7 +1,6 @@
 //! Server processes that stop when the test process exits.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -60,11 +59,15 @@ impl Process {
     pub(crate) async fn prepare(program: &Program, url: &Url, options: &str) -> Self {
         assert!(fs::exists("/proc/net/tcp").unwrap_or(false), "the test servers need Linux, for `/proc/net/tcp`");
         // Servers refuse to run as root.
-        let root = fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0);
+        let root = fs::read_to_string("/proc/self/status").is_ok_and(|status| status.contains("\nUid:\t0\t"));
         let account = ["setpriv", "--reuid", program.account, "--regid", program.account, "--clear-groups"];
         let script = format!("{}{SUPERVISOR}", program.script);
         let mut words = account.into_iter().filter(|_| root).chain(["sh", "-c", &script]);
-        let mut shell = Command::new(words.next().expect("a program"))
+        let mut command = Command::new(words.next().expect("a program"));
+        // Keeps Ctrl-C from reaching the supervisor, which has to clean up afterwards.
+        #[cfg(unix)]
+        command.process_group(0);
+        let mut shell = command
             .args(words)
             .env("options", options)
             .env("user", url.username())
@@ -74,8 +77,6 @@ impl Process {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
-            // Keeps Ctrl-C from reaching the supervisor, which has to clean up afterwards.
-            .process_group(0)
             .spawn()
             .expect("failed to run `sh`");
         let commands = shell.stdin.take().expect("a pipe");

@@ -7,4 +7,6 @@ mod connections;
 mod deferred_in_batch;
 mod outlived;
 mod outside_effects;
+// It takes the locks that SQLite uses on Unix.
+#[cfg(unix)]
 mod recovery;

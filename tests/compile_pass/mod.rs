@@ -1,6 +1,7 @@
 //! Unusual handlers that must compile without warnings. They share one binary, because linking is the slow part.
 
-#![deny(warnings)]
+// Other releases of Rust have other lints.
+#![cfg_attr(snapshot_rust, deny(warnings))]
 #![allow(dead_code, unreachable_pub, reason = "most of this code only has to compile")]
 #![allow(clippy::all, clippy::pedantic, reason = "unusual on purpose; `strict_lints.rs` covers Clippy")]
 

@@ -1,8 +1,10 @@
 //! Generated code triggers no lint. This file is built as an example, so that its crate-level lints apply to it alone.
 
 #![forbid(unsafe_code)]
-#![deny(warnings, missing_docs, unused, nonstandard_style, future_incompatible, rust_2018_idioms, let_underscore)]
-#![deny(single_use_lifetimes, unused_lifetimes, unused_qualifications, unreachable_pub)]
+// In other releases of Rust, these groups have other lints.
+#![cfg_attr(snapshot_rust, deny(warnings, unused, nonstandard_style, future_incompatible))]
+#![cfg_attr(snapshot_rust, deny(rust_2018_idioms, let_underscore))]
+#![deny(missing_docs, single_use_lifetimes, unused_lifetimes, unused_qualifications, unreachable_pub)]
 #![deny(elided_lifetimes_in_paths, explicit_outlives_requirements, trivial_casts, trivial_numeric_casts)]
 #![deny(let_underscore_drop, redundant_lifetimes, unit_bindings, unnameable_types, variant_size_differences)]
 #![deny(clippy::all, clippy::pedantic, clippy::nursery, clippy::restriction)]

@@ -23,6 +23,7 @@ jobs:
       - uses: actions/checkout@v5
       - run: echo "RUSTUP_TOOLCHAIN=$(cat tests/snapshot-rust-version)" >>"$GITHUB_ENV"
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
+      - uses: Swatinem/rust-cache@v2
       - name: Require the snapshots' Rust, because tests/run checks less on any other
         run: tests/scripts/is-snapshot-rust
       - name: Remove the runner's MySQL, which conflicts with MariaDB's packages
@@ -34,6 +35,21 @@ jobs:
       - name: Run the suite and a replica on MySQL 8.4
         run: ./tests/engines mysql-8.4
 
+  other-systems:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    env:
+      RUSTUP_TOOLCHAIN: 1.94.0
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install ${{ env.RUSTUP_TOOLCHAIN }} --profile minimal
+      - uses: Swatinem/rust-cache@v2
+      - run: cargo test
+
   minimum-rust-version:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
@@ -42,5 +58,6 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - uses: Swatinem/rust-cache@v2
       - run: cargo check --locked -p idempotent-runtime --all-features
       - run: ./tests/minimum-versions

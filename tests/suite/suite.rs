@@ -31,6 +31,7 @@ mod replay;
 mod secrets;
 mod sequence;
 mod spans;
+mod sqlx_internals;
 pub(crate) mod testing_check;
 mod testing_stored;
 pub(crate) mod transient;

@@ -9,3 +9,4 @@ mod gap_locks;
 mod outlived;
 mod safe_updates;
 mod session_settings;
+mod sqlx_internals;

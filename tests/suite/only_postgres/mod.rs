@@ -13,6 +13,7 @@ mod server_log;
 mod session_settings;
 mod set_local;
 mod shared_transactions;
+mod sqlx_internals;
 mod statement_statistics;
 mod subtransactions;
 mod unfinished_copy;

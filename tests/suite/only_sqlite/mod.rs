@@ -10,3 +10,4 @@ mod outside_effects;
 // It takes the locks that SQLite uses on Unix.
 #[cfg(unix)]
 mod recovery;
+mod sqlx_internals;

@@ -1,0 +1,29 @@
+//! What the runtime's `store/sqlx_internals.rs` assumes about sqlx on MySQL and MariaDB. This test calls only sqlx.
+
+use futures_util::FutureExt as _;
+use servers::{Proxy, eventually};
+use sqlx::{Connection as _, Executor as _, MySqlConnection};
+
+use crate::suite::payout::{bank, credit};
+
+#[tokio::test]
+async fn begin_with_sends_only_queued_rollbacks_before_it_waits() {
+    let world = bank().await;
+    let mut holder = world.pool.begin().await.unwrap();
+    holder.execute(credit(1)).await.unwrap();
+    let proxy = Proxy::start(world.database.url()).await;
+    let mut connection = MySqlConnection::connect(proxy.url()).await.unwrap();
+    let mut tx = connection.begin().await.unwrap();
+
+    let _ = proxy.take_sent_bytes();
+    assert!(tx.execute(credit(1)).now_or_never().is_none());
+    drop(tx);
+    assert!(connection.begin_with("SELECT 'unsent'").now_or_never().is_none());
+
+    let mut sent = Vec::new();
+    eventually("the rollback is the last request", async || {
+        sent.extend(proxy.take_sent_bytes());
+        sent.ends_with(b"ROLLBACK")
+    })
+    .await;
+}

@@ -93,6 +93,8 @@ fn assert_expired<T: std::fmt::Debug>(result: sqlx::Result<T>) {
 
 /// The page's SQL blocks.
 struct Recipes {
+    delete_joined_claims: String,
+    move_before_skipped: String,
     delete_claims: String,
     move_back: String,
     convert_numbers: String,
@@ -106,8 +108,10 @@ struct Recipes {
 impl Recipes {
     fn read() -> Self {
         Self {
-            delete_claims: recipe("changing", "Correct a wrong key", 0),
-            move_back: recipe("changing", "Correct a wrong key", 1),
+            delete_joined_claims: recipe("changing", "Correct a wrong key", 0),
+            move_before_skipped: recipe("changing", "Correct a wrong key", 1),
+            delete_claims: recipe("changing", "Correct a wrong key", 2),
+            move_back: recipe("changing", "Correct a wrong key", 3),
             convert_numbers: recipe("changing", "Change the type of a number", 0),
             delete_positions: recipe("changing", "Replace a timestamp with a version", 0),
             convert_entities: recipe("changing", "Change an entity", 0),
@@ -285,6 +289,13 @@ where
     execute(&pool, extend).await;
     servers::eventually("the other claim is purged", async || purge(&pool).await.unwrap() > 0).await;
 
+    for number in [3, 5, 6] {
+        let invoice = claim("shop.invoice", format!("evt_{number}")).sender("storefront").sequence("7", number);
+        run(&pool, invoice).await.unwrap();
+    }
+    execute(&pool, &recipes.delete_joined_claims).await;
+    execute(&pool, &recipes.move_before_skipped).await;
+
     run(&pool, claim("shop.fulfil", 1).sender("storefront").sequence("7", 8)).await.unwrap();
     execute(&pool, &recipes.delete_claims).await;
     execute(&pool, &recipes.move_back).await;
@@ -298,9 +309,11 @@ where
     let expected = "\
         claim consumer=billing.refunds key=due\n\
         claim consumer=other key=1\n\
+        claim consumer=shop.invoice sender=storefront key=evt_3\n\
         claim consumer=shop.orders key=1\n\
         position consumer=other entity=7 number=2000\n\
         position consumer=shop.fulfil sender=storefront entity=7 number=2\n\
+        position consumer=shop.invoice sender=storefront entity=7 number=3\n\
         position consumer=shop.orders entity=order:7 number=2001000000\n";
     assert_eq!(testing::stored(&pool).await.unwrap(), expected);
 }

@@ -3,7 +3,7 @@
 use idempotent_runtime::{Claim, Outcome};
 
 use super::missing_claims::let_days_pass;
-use super::{PROCESSED, claim, run};
+use super::{PROCESSED, assert_expired, claim, days_ago, run};
 use crate::fixture::{Fixture, recipe};
 
 fn with_key(ledger: i64, version: i64) -> Claim {
@@ -84,4 +84,28 @@ async fn only_the_kept_key_stops_the_redeliveries_of_a_deleted_entity() {
     // After one retention, every message that can still come back has left a position.
     let_days_pass(&db, 1).await;
     assert_eq!(send(&db, with_sequence, 7, &[4, 5]).await, [5]);
+}
+
+#[tokio::test]
+async fn once_the_key_is_removed_only_a_position_stops_a_deleted_entitys_old_messages() {
+    let db = Fixture::new().await;
+    for ledger in [7, 8, 9] {
+        assert_eq!(send(&db, with_key, ledger, &[1, 2, 3, 2]).await, [1, 2, 3]);
+    }
+    // Ledgers 8 and 9 have been deleted. Only 8 gets a position, from the service's other records.
+    store_positions(&db).await;
+    let store = recipe("operating", "Existing entities need positions", 0);
+    db.execute(&store.replace("ledgers", "(VALUES (8, 3)) AS deleted_ledgers (id, version)")).await;
+    for ledger in [7, 8, 9] {
+        assert_eq!(send(&db, with_both, ledger, &[1, 2, 3]).await, [0; 0]);
+    }
+
+    // The claims are purged. For as long as the handler has its key, `occurred_at` stops the old messages.
+    let_days_pass(&db, 8).await;
+    assert_expired(run(&db.app, with_both(9, 1).occurred_at(days_ago(8))).await);
+
+    let old_without_key = |ledger, version| with_sequence(ledger, version).occurred_at(days_ago(8));
+    assert_eq!(send(&db, old_without_key, 8, &[1, 2, 3]).await, [0; 0]);
+    assert_eq!(send(&db, old_without_key, 9, &[1, 2, 3]).await, [1, 2, 3]);
+    assert_eq!(send(&db, with_sequence, 7, &[3, 4, 4]).await, [4]);
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use idempotent_runtime::{Claim, Error, Outcome, Template, deliver, join, replay};
-use sqlx::PgTransaction;
+use sqlx::{AssertSqlSafe, Executor as _, PgTransaction};
 
 use super::{Recipes, assert_expired, days_ago};
 use crate::fixture::{Fixture, recipe};
@@ -123,13 +123,43 @@ async fn undone_messages_run_again_behind_one_that_has_expired() {
 
 /// Like [`fulfil`] with a `sequence`, and calls a `join` handler that has a right key and a `sequence` of its own.
 async fn fulfil_and_invoice(db: &Fixture, key: i64, order: i64) {
-    let inner = Claim::new("billing.grant_credit", order).unwrap().sender("stripe").sequence("order-7", order);
+    invoice_within(db, claim(&key).sequence(7, order), order).await;
+}
+
+async fn invoice_within(db: &Fixture, outer: Claim, order: i64) {
+    let inner = Claim::new("shop.invoice", format!("evt_{order}")).unwrap().sender("storefront").sequence(7, order);
     let body = async |tx: &mut PgTransaction<'_>| {
         let invoice = sqlx::query("INSERT INTO invoices (order_id) VALUES ($1::text)").bind(order);
         join(tx, &inner, async |tx| invoice.execute(&mut **tx).await.map(drop)).await?;
         sqlx::query("INSERT INTO payments (cents) VALUES ($1)").bind(order).execute(&mut **tx).await.map(drop)
     };
-    deliver(&db.app, &claim(&key).sequence(7, order), body).await.unwrap();
+    deliver(&db.app, &outer, body).await.unwrap();
+}
+
+async fn invoices(db: &Fixture) -> Vec<i64> {
+    sqlx::query_scalar("SELECT order_id::bigint FROM invoices ORDER BY id").fetch_all(&db.app).await.unwrap()
+}
+
+/// Step 1 for the orders from 5 to `last`, with the positions of `consumers`. Returns `false` if it had to roll back.
+async fn undo_later_orders(db: &Fixture, last: i64, consumers: &[&str]) -> bool {
+    let recipes = Recipes::read();
+    let mut tx = db.app.begin().await.unwrap();
+    let undo = format!(
+        "DELETE FROM payments WHERE cents BETWEEN 5 AND {last};
+         DELETE FROM invoices WHERE order_id::bigint BETWEEN 5 AND {last}"
+    );
+    tx.execute(AssertSqlSafe(undo)).await.unwrap();
+    tx.execute(AssertSqlSafe(recipes.delete_joined_claims)).await.unwrap();
+    for consumer in consumers {
+        let move_back = recipes.move_before_skipped.replace("shop.invoice", consumer);
+        let move_back = move_back.replace("number = 6", &format!("number = {last}"));
+        if tx.execute(AssertSqlSafe(move_back)).await.unwrap().rows_affected() == 0 {
+            tx.rollback().await.unwrap();
+            return false;
+        }
+    }
+    tx.commit().await.unwrap();
+    true
 }
 
 #[tokio::test]
@@ -140,25 +170,74 @@ async fn messages_after_a_skipped_one_run_again_with_their_join_handler() {
     }
     assert_eq!(effects(&db).await, [3, 5]);
 
-    // Steps 1 and 3 of a rerun for order 5, with both positions moved back to before order 4.
-    let rerun = crate::runbook::rerun::statements();
-    let move_inner = rerun[0].replace("number - 1", "3");
-    let move_outer = move_inner
-        .replace("billing.grant_credit", "shop.fulfil")
-        .replace("stripe", "storefront")
-        .replace("order-7", "7");
-    db.execute(&move_outer).await;
-    db.execute(&move_inner).await;
-    db.execute(&rerun[1].replace("evt_123", "5")).await;
-    db.execute("DELETE FROM payments WHERE cents = 5; DELETE FROM invoices WHERE order_id = '5'").await;
+    assert!(undo_later_orders(&db, 5, &["shop.invoice", "shop.fulfil"]).await);
 
     replace_claims(&db).await;
     for order in [4, 5, 3, 4, 5] {
         fulfil_and_invoice(&db, order, order).await;
     }
     assert_eq!(effects(&db).await, [3, 4, 5]);
-    let invoices = sqlx::query_scalar::<_, String>("SELECT order_id FROM invoices ORDER BY 1").fetch_all(&db.app);
-    assert_eq!(invoices.await.unwrap(), ["3", "4", "5"]);
+    assert_eq!(invoices(&db).await, [3, 4, 5]);
+}
+
+#[tokio::test]
+async fn several_messages_after_a_skipped_one_run_again_in_order() {
+    let db = Fixture::new().await;
+    for (key, order) in [(3, 3), (3, 4), (5, 5), (6, 6), (3, 4), (5, 5)] {
+        fulfil_and_invoice(&db, key, order).await;
+    }
+    assert_eq!(effects(&db).await, [3, 5, 6]);
+
+    // Order 5 cannot be undone without order 6.
+    let consumers = ["shop.invoice", "shop.fulfil"];
+    assert!(!undo_later_orders(&db, 5, &consumers).await);
+    assert_eq!(effects(&db).await, [3, 5, 6]);
+
+    assert!(undo_later_orders(&db, 6, &consumers).await);
+    replace_claims(&db).await;
+    for order in [3, 4, 4, 5, 3, 6, 7, 4, 5, 6] {
+        fulfil_and_invoice(&db, order, order).await;
+    }
+    assert_eq!(effects(&db).await, [3, 4, 5, 6, 7]);
+    assert_eq!(invoices(&db).await, [3, 4, 5, 6, 7]);
+}
+
+/// Order 7 is skipped too, and moves the handler's own position past the orders that ran.
+#[tokio::test]
+async fn with_consecutive_from_step_6_moves_the_handlers_own_position() {
+    let db = Fixture::new().await;
+    for (key, order) in [(1, 1), (2, 2), (3, 3), (3, 4), (5, 5), (6, 6), (6, 7), (5, 5)] {
+        invoice_within(&db, numbered(claim(&key), order), order).await;
+    }
+    assert_eq!(effects(&db).await, [1, 2, 3, 5, 6]);
+
+    assert!(undo_later_orders(&db, 6, &["shop.invoice"]).await);
+    replace_claims(&db).await;
+    db.execute(&Recipes::read().move_back.replace("3 - 1", "4 - 1")).await;
+    for order in redeliveries(false) {
+        invoice_within(&db, numbered(claim(&order), order), order).await;
+    }
+    assert_eq!(effects(&db).await, ORDERS);
+    assert_eq!(invoices(&db).await, ORDERS);
+}
+
+/// Why step 1 has a statement of its own.
+#[tokio::test]
+async fn the_runbooks_statement_for_one_message_changes_no_row_for_a_second() {
+    let db = Fixture::new().await;
+    for (key, order) in [(3, 3), (3, 4), (5, 5), (6, 6)] {
+        fulfil_and_invoice(&db, key, order).await;
+    }
+    let [move_back, _] = crate::runbook::rerun::statements();
+    let move_back = move_back
+        .replace("number - 1", "3")
+        .replace("billing.grant_credit", "shop.fulfil")
+        .replace("stripe", "storefront")
+        .replace("order-7", "7");
+    for (order, rows) in [(5, 0), (6, 1), (5, 0)] {
+        let statement = move_back.replace("number = 5", &format!("number = {order}"));
+        assert_eq!(db.app.execute(AssertSqlSafe(statement)).await.unwrap().rows_affected(), rows, "{order}");
+    }
 }
 
 #[tokio::test]

@@ -3,8 +3,10 @@
 mod convert;
 pub(crate) mod erase;
 mod hidden_tables;
+mod late_writes;
 pub(crate) mod rerun;
 mod rerun_joined;
+mod tenant_in_both_sets;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};

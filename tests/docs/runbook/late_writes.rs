@@ -1,0 +1,109 @@
+//! Which writes to keep before redelivering a message whose handler went on after its transaction had ended.
+
+use idempotent_runtime::{Claim, Disposition, Outcome, deliver, join, position};
+use sqlx::{Connection as _, Executor as _, PgTransaction};
+
+use crate::fixture::Fixture;
+
+const NUMBER: i64 = 5;
+
+/// The `join` handlers that have a `sequence` and no `key`.
+const KEYLESS: [&str; 2] = ["ordered", "behind"];
+
+fn in_sequence(consumer: &'static str, number: i64) -> Claim {
+    Claim::in_sequence(consumer, "order-7", number).unwrap()
+}
+
+async fn record(tx: &mut PgTransaction<'_>, consumer: &str) -> sqlx::Result<()> {
+    sqlx::query("INSERT INTO invoices (order_id) VALUES ($1)").bind(consumer).execute(&mut **tx).await.map(drop)
+}
+
+/// Ends the transaction by ignoring a failed `begin()`.
+async fn end_transaction(tx: &mut PgTransaction<'_>) {
+    tx.execute("SELECT 1 / 0").await.unwrap_err();
+    tx.begin().await.unwrap_err();
+    // sqlx has queued a rollback to a savepoint that does not exist, and the next statement gets that error.
+    tx.execute("SELECT 1").await.unwrap_err();
+}
+
+/// With `is_faulty`, the outer handler goes on after its transaction has ended, and so does `behind` after its own.
+async fn send(db: &Fixture, is_faulty: bool) -> sqlx::Result<Outcome<()>> {
+    let body = async |tx: &mut PgTransaction<'_>| {
+        if is_faulty {
+            end_transaction(tx).await;
+        }
+        let mut nested = tx.begin().await?;
+        record(&mut nested, "outer").await?;
+        join(&mut nested, &Claim::new("keyed", "evt_5")?, async |tx| record(tx, "keyed").await).await?;
+        join(&mut nested, &in_sequence("ordered", NUMBER), async |tx| record(tx, "ordered").await).await?;
+        nested.commit().await?;
+
+        let behind = async |tx: &mut PgTransaction<'_>| {
+            if is_faulty {
+                tx.execute("ROLLBACK").await?;
+            }
+            record(tx, "behind").await
+        };
+        let mut nested = tx.begin().await?;
+        if join(&mut nested, &in_sequence("behind", NUMBER), behind).await.is_ok() {
+            nested.commit().await?;
+        }
+        Ok(())
+    };
+    deliver(&db.app, &Claim::new("outer", "evt_5")?, body).await
+}
+
+/// Returns a database in which the message is a dead letter, although each handler's write has committed.
+async fn after_the_dead_letter() -> Fixture {
+    let db = Fixture::new().await;
+    for consumer in KEYLESS {
+        deliver(&db.app, &in_sequence(consumer, NUMBER - 1), async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
+    }
+    let error = send(&db, true).await.unwrap_err();
+    assert_eq!(Disposition::of(&error), Disposition::DeadLetter, "{error}");
+    assert_eq!(effects(&db).await, ["behind", "keyed", "ordered", "outer"]);
+    db
+}
+
+async fn effects(db: &Fixture) -> Vec<String> {
+    sqlx::query_scalar("SELECT order_id FROM invoices ORDER BY 1").fetch_all(&db.app).await.unwrap()
+}
+
+/// Undoes the writes of all handlers except those that have a claim and those in `kept`, and redelivers the message.
+async fn undo_and_redeliver(db: &Fixture, kept: &[&str]) {
+    let undo =
+        "DELETE FROM invoices WHERE order_id NOT IN (SELECT consumer FROM processed_messages) AND order_id <> ALL ($1)";
+    sqlx::query(undo).bind(kept).execute(&db.app).await.unwrap();
+    for expected in [Outcome::Processed(()), Outcome::Duplicate] {
+        assert_eq!(send(db, false).await.unwrap(), expected);
+    }
+}
+
+#[tokio::test]
+async fn keeping_the_writes_that_a_claim_or_a_position_covers_leaves_one_effect_of_each() {
+    let db = after_the_dead_letter().await;
+    let mut kept = Vec::new();
+    for consumer in KEYLESS {
+        if position(&db.app, consumer, "", "order-7").await.unwrap().unwrap() >= NUMBER {
+            kept.push(consumer);
+        }
+    }
+    assert_eq!(kept, ["ordered"]);
+
+    undo_and_redeliver(&db, &kept).await;
+    assert_eq!(effects(&db).await, ["behind", "keyed", "ordered", "outer"]);
+}
+
+#[tokio::test]
+async fn undoing_the_writes_that_a_position_covers_loses_them() {
+    let db = after_the_dead_letter().await;
+    undo_and_redeliver(&db, &[]).await;
+    assert_eq!(effects(&db).await, ["behind", "keyed", "outer"]);
+}
+
+#[tokio::test]
+async fn keeping_the_writes_of_a_handler_whose_position_is_behind_doubles_them() {
+    let db = after_the_dead_letter().await;
+    undo_and_redeliver(&db, &KEYLESS).await;
+    assert_eq!(effects(&db).await, ["behind", "behind", "keyed", "ordered", "outer"]);
+}

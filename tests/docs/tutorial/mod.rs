@@ -150,5 +150,15 @@ async fn the_tutorial_ends_in_a_working_service() {
     assert_eq!(reader.shell(signed).await, "try again 503\n");
     server.restart().await;
     assert_eq!(reader.shell(signed).await, "duplicate 200\n");
+
+    // Without this attribute, serde's error quotes an unknown type, as it does for any other enum in an event.
+    reader.follow("diff", "--- src/events.rs\n-    #[serde(other)]\n").await;
+    reader.enter("cargo run --quiet", "listening").await;
+    let with_nul = r#"{"id": "evt_6", "type": "a\u0000b"}"#;
+    for _ in 0..2 {
+        assert_eq!(reader.shell(&format!("EVENT='{with_nul}'; {signed}")).await, "dead letter 200\n");
+    }
+    let errors = reader.shell("psql $DATABASE_URL -At -c 'SELECT error FROM dead_letters'").await;
+    assert_eq!(errors.matches(r"a\0b").count(), 2, "{errors}");
     reader.service.unwrap().terminate().await;
 }

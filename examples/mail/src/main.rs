@@ -97,7 +97,8 @@ async fn process_or_dead_letter(pool: &PgPool, body: &[u8]) -> sqlx::Result<()> 
         Err(error) if Disposition::of(&error) == Disposition::DeadLetter => {
             eprintln!("dead letter: {:?}", error.to_string());
             let insert = "INSERT INTO dead_letters VALUES (sha256($1), $1, $2) ON CONFLICT DO NOTHING";
-            sqlx::query(insert).bind(body).bind(error.to_string()).execute(pool).await.map(drop)
+            let error = error.to_string().replace('\0', "\\0"); // PostgreSQL text cannot contain NUL.
+            sqlx::query(insert).bind(body).bind(error).execute(pool).await.map(drop)
         }
         result => result,
     }

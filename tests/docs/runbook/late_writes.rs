@@ -3,7 +3,7 @@
 use idempotent_runtime::{Claim, Disposition, Outcome, deliver, join, position};
 use sqlx::{Connection as _, Executor as _, PgTransaction};
 
-use crate::fixture::Fixture;
+use crate::fixture::{Fixture, recipe};
 
 const NUMBER: i64 = 5;
 
@@ -84,7 +84,7 @@ async fn keeping_the_writes_that_a_claim_or_a_position_covers_leaves_one_effect_
     let db = after_the_dead_letter().await;
     let mut kept = Vec::new();
     for consumer in KEYLESS {
-        if position(&db.app, consumer, "", "order-7").await.unwrap().unwrap() >= NUMBER {
+        if position(&db.app, consumer, "", "order-7").await.unwrap().unwrap() == NUMBER {
             kept.push(consumer);
         }
     }
@@ -106,4 +106,38 @@ async fn keeping_the_writes_of_a_handler_whose_position_is_behind_doubles_them()
     let db = after_the_dead_letter().await;
     undo_and_redeliver(&db, &KEYLESS).await;
     assert_eq!(effects(&db).await, ["behind", "behind", "keyed", "ordered", "outer"]);
+}
+
+/// Message 5 is a dead letter with half of the `join` handler's effect, and message 6 has run since.
+#[tokio::test]
+async fn after_a_later_message_only_a_rerun_of_both_repairs_the_join_handler() {
+    let db = Fixture::new().await;
+    let send = async |number: i64, is_faulty: bool| {
+        let inner = async |tx: &mut PgTransaction<'_>| {
+            record(tx, &format!("{number}a")).await?;
+            if is_faulty {
+                tx.execute("ROLLBACK").await?;
+            }
+            record(tx, &format!("{number}b")).await
+        };
+        let position = in_sequence("billing.grant_credit", number).sender("stripe");
+        let claim = Claim::new("billing.grant_credit", format!("evt_{number}"))?.sender("stripe");
+        deliver(&db.app, &claim, async |tx| join(tx, &position, inner).await).await
+    };
+    assert_eq!(Disposition::of(&send(5, true).await.unwrap_err()), Disposition::DeadLetter);
+    send(6, false).await.unwrap();
+    assert_eq!(send(5, false).await.unwrap(), Outcome::Processed(Outcome::Stale));
+    assert_eq!(effects(&db).await, ["5b", "6a", "6b"]);
+
+    let move_back = recipe("operating", "A processed message has to run again", 0);
+    db.execute(&move_back.replace("number = 5", "number = 6").replace("number - 1", "4")).await;
+    let delete_claim = recipe("operating", "A processed message has to run again", 1);
+    for key in ["evt_5", "evt_6"] {
+        db.execute(&delete_claim.replace("evt_123", key)).await;
+    }
+    db.execute("DELETE FROM invoices").await;
+    for number in [5, 6, 5, 6] {
+        send(number, false).await.unwrap();
+    }
+    assert_eq!(effects(&db).await, ["5a", "5b", "6a", "6b"]);
 }

@@ -38,11 +38,6 @@ pub(crate) trait ErrorCodes {
     /// Returns whether a statement failed because its cursor or savepoint is gone.
     fn is_sentinel_missing(error: &sqlx::Error) -> bool;
 
-    /// Returns whether this is the error that a pooler adds when it closes a connection, after any from the server.
-    fn is_closed_by_pooler(_error: &sqlx::Error) -> bool {
-        false
-    }
-
     /// Says what an error from any statement means for its message, if it comes from this database and is known.
     fn fault(error: &dyn DatabaseError) -> Option<Fault>;
 }

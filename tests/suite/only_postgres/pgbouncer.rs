@@ -1,6 +1,6 @@
 //! Deliveries through PgBouncer.
 
-use idempotent_runtime::{deliver, deliver_batch, deliver_each, is_transient, join, position, replay};
+use idempotent_runtime::{deliver, position, replay};
 use servers::{Server, eventually};
 use sqlx::PgPool;
 use sqlx::pool::PoolOptions;
@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 use crate::suite::harness::{Tx, World, claim, deliver_to, drop_after, record};
-use crate::suite::payout::{assert_paid_once, assert_retried, bank, pay, pay_carelessly};
+use crate::suite::payout::{assert_outlived, assert_paid_once, bank, most_payments, pay, pay_carelessly};
 
 /// There are more clients than server connections, and one client cancels its deliveries.
 #[tokio::test]
@@ -66,28 +66,27 @@ async fn terminate(world: &World, session: i64) {
     eventually("the session has ended", async || world.number(&remaining).await == 0).await;
 }
 
+/// The last `begin()` reads the server's error, and the library PgBouncer's. Nothing shows whether the body has paid
+/// without a claim before that, so neither body may be retried.
 #[tokio::test]
-async fn a_connection_that_is_lost_before_a_forgiven_last_step_is_retried() {
+async fn a_connection_that_is_lost_at_an_ignored_begin_is_a_dead_letter() {
     let world = bank().await;
-    let bouncer = Server::pgbouncer(&world.database).await;
+    let bouncer = Server::pgbouncer_in_session_mode(&world.database).await;
     let pool = connect_remotely(&bouncer).await;
-    let body = async |tx: &mut Tx<'_>| -> sqlx::Result<()> {
-        pay(tx, 1).await?;
-        terminate(&world, sqlx::query_scalar(crate::SESSION).fetch_one(&mut **tx).await?).await;
-        pay(tx, 2).await.unwrap_err();
-        Ok(())
+    let pay_out = async |tx: &mut Tx<'_>, ends_transaction: bool| -> sqlx::Result<()> {
+        let session = sqlx::query_scalar(crate::SESSION).fetch_one(&mut **tx).await?;
+        if ends_transaction {
+            sqlx::query("SELECT 1 / 0").execute(&mut **tx).await.unwrap_err();
+        }
+        pay_carelessly(tx, 1..=7).await?;
+        terminate(&world, session).await;
+        pay_carelessly(tx, [8]).await
     };
-    let mut batch = deliver_batch(&pool, [Ok(claim("m"))], async |tx, _| body(tx).await).await.unwrap();
-    for error in [
-        deliver_to(&pool, "m", body).await.unwrap_err(),
-        replay(&pool, &claim("m"), body).await.unwrap_err(),
-        deliver_each(&pool, vec![(claim("m"), ())], async |tx, _| body(tx).await).await.unwrap_err(),
-        join(&mut pool.begin().await.unwrap(), &claim("m"), body).await.unwrap_err(),
-        batch.remove(0).unwrap_err(),
-    ] {
-        assert_retried(&world, &error).await;
-        assert!(is_transient(&error), "{error}");
-    }
+    assert_paid_once(&world, &deliver_to(&pool, "m", async |tx| pay_out(tx, true).await).await.unwrap_err()).await;
+
+    assert_outlived(&deliver_to(&pool, "m", async |tx| pay_out(tx, false).await).await.unwrap_err());
+    assert_eq!((most_payments(&world).await, world.claims().await), (0, 0));
+    assert!(deliver_to(&pool, "m", async |tx| pay(tx, 1).await).await.unwrap().is_processed());
 }
 
 /// The library gets the server's own error, so the connection was alive until the handler's last statement.

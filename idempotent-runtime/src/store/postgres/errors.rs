@@ -5,9 +5,6 @@ use sqlx::postgres::{PgDatabaseError, PgSeverity};
 
 use crate::store::errors::{ErrorClass, ErrorCodes, Fault};
 
-/// PgBouncer closes connections with this code. PostgreSQL also raises it for a parameter that was not bound.
-const PROTOCOL_VIOLATION: &str = "08P01";
-
 impl ErrorCodes for sqlx::Postgres {
     fn classify(error: &sqlx::Error) -> ErrorClass {
         let error = error.as_database_error().and_then(|error| error.try_downcast_ref::<PgDatabaseError>());
@@ -40,11 +37,6 @@ impl ErrorCodes for sqlx::Postgres {
         matches!(code.as_deref(), Some("34000" | "3B001" | "25P01"))
     }
 
-    fn is_closed_by_pooler(error: &sqlx::Error) -> bool {
-        let error = error.as_database_error().and_then(|error| error.try_downcast_ref::<PgDatabaseError>());
-        error.is_some_and(|error| error.code() == PROTOCOL_VIOLATION && error.severity() == PgSeverity::Fatal)
-    }
-
     fn fault(error: &dyn DatabaseError) -> Option<Fault> {
         const INVALID_VALUE: [&str; 7] = [
             "22001", // string_data_right_truncation
@@ -73,9 +65,11 @@ impl ErrorCodes for sqlx::Postgres {
             "57P05", // idle_session_timeout
         ];
         const CONNECTION_EXCEPTION: &str = "08";
+        const PROTOCOL_VIOLATION: &str = "08P01";
 
         let error = error.try_downcast_ref::<PgDatabaseError>()?;
         match error.code() {
+            // PgBouncer closes connections with this code. PostgreSQL also raises it for a parameter that was not bound.
             PROTOCOL_VIOLATION => (error.severity() == PgSeverity::Fatal).then_some(Fault::Transient),
             code if code.starts_with(CONNECTION_EXCEPTION) || TRANSIENT.contains(&code) => Some(Fault::Transient),
             // An unknown enum label shares its code with malformed text, but may only be waiting for its migration.

@@ -26,7 +26,10 @@ async fn callers(pool: &SqlitePool, event: &Event) -> sqlx::Result<()> {
     Ok(())
 }
 
-#[test]
-fn default_consumer_has_no_raw_prefix() {
+#[tokio::test]
+async fn default_consumer_has_no_raw_prefix() {
+    // On Windows, the GNU linker drops the catalog's entry for a handler that is never called.
+    let event = Event { r#type: "paid".to_owned(), r#gen: 1, r#await: (2, 3) };
+    callers(&super::migrated_pool().await, &event).await.unwrap();
     assert!(idempotent_runtime::catalog().to_string().contains(".match"));
 }

@@ -2,8 +2,7 @@
 //! `TransactionManager`, which only `sqlx-core` exports, and `Connection::flush`, which is `#[doc(hidden)]`.
 //!
 //! Any release of sqlx may change these things, so a test pins each. sqlx calls a transaction and the nested transactions
-//! inside it *levels*. The tests are in `tests/suite`: in `sqlx_internals.rs`, or if the assumption names a database, in
-//! the file of that name in the database's folder. Those marked `docs` are in `tests/docs/nested.rs`.
+//! inside it *levels*. Unless an entry names another file, its test is in a `sqlx_internals.rs` under `tests/suite`.
 //!
 //! - `is_in_transaction` reads a count of the levels, and never asks the server. Plain SQL does not change it.
 //!   Test: `is_in_transaction_counts_only_sqlxs_own_calls`.
@@ -12,9 +11,9 @@
 //! - The savepoint of a nested level is `_sqlx_savepoint_N`, where N is its depth, and a rollback leaves it in place.
 //!   `postgres/nested.rs` names them in its SQL. Test: `savepoints_are_named_after_their_depth_and_survive_a_rollback`.
 //! - A nested `begin()` that fails or is cancelled rolls back one level too many.
-//!   Tests (`docs`): `a_cancelled_begin_on_postgres`, `a_cancelled_begin_on_mariadb`, `a_cancelled_begin_on_sqlite`.
+//!   Tests: `a_cancelled_begin_on_*` in `tests/docs/nested.rs`, and for a failure, `tests/suite/outlived.rs`.
 //! - On PostgreSQL, a nested `commit()` that is cancelled then rolls back to the name that it has released.
-//!   Test (`docs`): `a_cancelled_commit_is_silent_only_after_an_earlier_rollback`.
+//!   Test: `a_cancelled_commit_is_silent_only_after_an_earlier_rollback` in `tests/docs/nested.rs`.
 //! - On PostgreSQL, dropping a transaction only queues its rollback, which `flush` or a ping sends.
 //!   Test: `a_dropped_transaction_is_rolled_back_by_flush_or_ping`.
 //! - On PostgreSQL, an unread error fails the next statement, which is not sent. Each `flush` reads one such error.
@@ -25,6 +24,11 @@
 //!   Test: `begin_with_sends_only_queued_rollbacks_before_it_waits`.
 //! - On SQLite, `begin()` resets the count if the transaction has ended.
 //!   Test: `begin_resets_the_count_after_the_transaction_has_ended`.
+//! - On SQLite, a rollback to a missing savepoint leaves the transaction open.
+//!   Test: `a_cancelled_begin_on_sqlite` in `tests/docs/nested.rs`.
+//!
+//! The runtime also guards against faults of sqlx that it does not rely on, such as replies that arrive one request late.
+//! Each is explained where it is handled, and its guard stays correct if sqlx fixes it.
 
 use futures_util::FutureExt as _;
 use sqlx::{Connection, Database};

@@ -21,6 +21,7 @@ pub(crate) enum Ending {
     /// It left nothing behind. The last handler returned `Ok` after its nested `begin()` was cancelled or failed.
     Undone,
     /// It was rolled back under the handler. The last `exposed` messages that ran may have written without it.
+    /// If that is one message, it gets its own error, which is a dead letter only if it has outlived the transaction.
     EndedEarly { exposed: usize },
     /// A handler committed it, and with it the claims of the whole group.
     CommittedEarly,

@@ -2,7 +2,7 @@
 
 use super::{Ending, Facts, Failure, Loss, Stop, decide};
 
-/// Three messages have run in one transaction, on PostgreSQL or SQLite.
+/// Three messages have run in one transaction. Autocommit matters only once that has ended early.
 const SHARED: Facts = Facts {
     is_alone: false,
     stop: None,
@@ -30,8 +30,12 @@ fn the_library_fails_outside_the_handlers() {
         ("the tables are missing", failing(Failure::ClaimsRefused, UNSTARTED), Ending::Refused),
         ("a trigger rejects one claim", failing(Failure::Other, UNSTARTED), Ending::RolledBack),
         ("a constraint rejects the commit", failing(Failure::Other, SHARED), Ending::RolledBack),
-        ("Galera finds a shared commit too large", failing(Failure::CommitRejected, SHARED), Ending::Refused),
-        ("Galera finds a lone commit too large", failing(Failure::CommitRejected, ALONE), Ending::RolledBack),
+        (
+            "the server answers a shared commit with an unknown error",
+            failing(Failure::CommitRejected, SHARED),
+            Ending::Refused,
+        ),
+        ("the same for a lone commit", failing(Failure::CommitRejected, ALONE), Ending::RolledBack),
         ("the reply to a shared commit is lost", failing(Failure::CommitUnanswered, SHARED), Ending::Outage),
         ("the reply to a lone commit is lost", failing(Failure::CommitUnanswered, ALONE), Ending::RolledBack),
     ]);
@@ -75,9 +79,13 @@ fn the_transaction_ends_under_a_body() {
     const MARIADB_ALONE: Facts = Facts { is_alone: true, exposed: 1, stop: None, ..MARIADB };
     check(&[
         ("a body runs COMMIT", Facts { failure: Some(Failure::ClaimKept), ..ENDED }, Ending::CommittedEarly),
-        ("PostgreSQL, one of three bodies has run ROLLBACK", ENDED, Ending::EndedEarly { exposed: 3 }),
         (
-            "SQLite, which checks after each message, a body runs ROLLBACK",
+            "PostgreSQL, one of three bodies has run ROLLBACK, and the last returns Err",
+            ENDED,
+            Ending::EndedEarly { exposed: 3 },
+        ),
+        (
+            "SQLite, which checks after each message, a body runs ROLLBACK and returns Err",
             Facts { exposed: 1, ..ENDED },
             Ending::EndedEarly { exposed: 1 },
         ),
@@ -104,7 +112,7 @@ fn the_transaction_ends_under_a_body() {
         ),
         ("MariaDB, a lone body returns its deadlock", MARIADB_ALONE, Ending::Conflict),
         (
-            "MariaDB, a lone body ignores its deadlock",
+            "MariaDB, a lone body ignores its deadlock among plain statements",
             Facts { failure: Some(Failure::Other), ..MARIADB_ALONE },
             Ending::EndedEarly { exposed: 1 },
         ),

@@ -39,6 +39,7 @@ struct State {
     redirect: Option<String>,
     /// What to replace in requests, and with what.
     rewrites: Vec<(String, String)>,
+    replacements: usize,
     /// What the clients have sent, if that is being recorded.
     sent_bytes: Option<Vec<u8>>,
 }
@@ -81,6 +82,12 @@ impl Proxy {
         lock(&self.state).rewrites.push((from.to_owned(), to.to_owned()));
     }
 
+    /// Counts the places in which a [rewrite](Self::rewrite) has matched.
+    #[must_use]
+    pub fn replacements(&self) -> usize {
+        lock(&self.state).replacements
+    }
+
     /// Starts an outage: every connection is closed as soon as either side sends anything.
     pub fn go_offline(&self) {
         lock(&self.state).is_offline = true;
@@ -114,7 +121,7 @@ impl Proxy {
         lock(&self.state).cut.is_some()
     }
 
-    /// Resets the round trip count, cancels a pending cut and all rewrites, and ends an outage or a redirect.
+    /// Resets the counts, cancels a pending cut and all rewrites, and ends an outage or a redirect.
     pub fn reset(&self) {
         *lock(&self.state) = State::default();
     }
@@ -127,11 +134,12 @@ impl Drop for Proxy {
 }
 
 impl State {
-    fn rewrite(&self, request: &mut [u8]) {
+    fn rewrite(&mut self, request: &mut [u8]) {
         for (from, to) in &self.rewrites {
             for start in 0..request.len() {
                 if request[start..].starts_with(from.as_bytes()) {
                     request[start..start + to.len()].copy_from_slice(to.as_bytes());
+                    self.replacements += 1;
                 }
             }
         }

@@ -101,7 +101,7 @@ impl<DB: Store> Claimed<'_, DB> {
         earlier: Option<&sqlx::Error>,
         verdict: Verdict,
     ) -> sqlx::Result<()> {
-        let is_outlived = has_outlived::<DB>(delivery, self.transaction.is_in_transaction(), error, earlier);
+        let is_outlived = has_outlived::<DB>(delivery, self.transaction.is_in_transaction(), false, error, earlier);
         if is_outlived || DB::is_sentinel_missing(error) {
             delivery.loss = Some(Loss::Ended);
             log_early_end(&*self.transaction, delivery.consumer());

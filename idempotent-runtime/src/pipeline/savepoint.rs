@@ -19,7 +19,7 @@ use crate::store::disconnect::disconnect;
 use crate::store::errors::{ErrorClass, map_claim_error};
 use crate::store::interface::{LockWait, Owner, Savepoint, Store};
 use crate::store::request::{execute_checked, expect_reply, fetch_last_value};
-use crate::store::sqlx_internals::drain;
+use crate::store::sqlx_internals::{drain, nested_levels};
 use crate::store::timeout::{CLEANUP_TIMEOUT, DEFAULT_WAIT, MAX_LOCK_WAIT, REPLY_TIMEOUT, with_timeout};
 use crate::transient::is_transient;
 
@@ -27,6 +27,8 @@ use crate::transient::is_transient;
 pub(crate) struct Joined {
     savepoint: Savepoint,
     join: OpenJoin,
+    /// How many nested transactions the caller had open.
+    levels: usize,
 }
 
 /// Claims the messages under a savepoint. If none of them is new, it ends the savepoint and returns `None`.
@@ -52,7 +54,7 @@ pub(crate) async fn claim_in_savepoint<DB: Store>(
         return result.map(|_| None);
     };
     join.enter(|| delivery.new_messages().next().map(|index| witness(delivery, &savepoint, index)));
-    Ok(Some(Joined { savepoint, join }))
+    Ok(Some(Joined { savepoint, join, levels: nested_levels::<DB>(connection) }))
 }
 
 async fn claim_with_retries<DB: Store>(
@@ -124,7 +126,7 @@ pub(crate) async fn finish_savepoint<DB: Store>(
 async fn release_or_roll_back<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &Delivery<'_>,
-    Joined { savepoint, join }: &Joined,
+    Joined { savepoint, join, levels }: &Joined,
     verdict: Verdict,
 ) -> sqlx::Result<()> {
     let consumer = delivery.consumer();
@@ -143,7 +145,10 @@ async fn release_or_roll_back<DB: Store>(
         join.settle();
         return result;
     };
-    let is_outlived = has_outlived::<DB>(delivery, is_in_transaction, &error, result.as_ref().err());
+    // Unless it found the transaction lost, the request may have failed after its `RELEASE`.
+    let may_have_released = result.as_ref().is_err_and(|error| Error::find(error).is_none());
+    let expects_savepoint = !may_have_released && nested_levels::<DB>(connection) >= *levels;
+    let is_outlived = has_outlived::<DB>(delivery, is_in_transaction, expects_savepoint, &error, result.as_ref().err());
     if !is_outlived && !DB::is_sentinel_missing(&error) {
         return Err(transaction_lost(delivery, join, &error));
     }

@@ -9,6 +9,7 @@ mod large_catalog;
 mod outlived;
 mod pgbouncer;
 mod renamed_savepoints;
+mod restarted;
 mod server_log;
 mod session_settings;
 mod set_local;

@@ -26,6 +26,7 @@ pub(crate) mod nesting;
 mod occurred_at;
 mod one_effect;
 mod outlived;
+mod own_rows;
 mod payloads;
 pub(crate) mod payout;
 mod pool_health;

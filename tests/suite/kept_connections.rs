@@ -5,11 +5,12 @@ use std::time::SystemTime;
 
 use idempotent_runtime::{Claim, deliver, deliver_batch, join};
 use servers::FrozenClock;
-use sqlx::Executor as _;
 use sqlx::pool::PoolOptions;
+use sqlx::{Connection as _, Executor as _};
 
 use crate::suite::batch::labels;
 use crate::suite::harness::{Tx, World, claim, deliver_to, record};
+use crate::suite::payout::assert_outlived;
 
 /// Returns a world whose pool has one connection, and counts how often it has to open another.
 async fn counting_reconnections(reconnections: &'static AtomicUsize) -> World {
@@ -59,12 +60,27 @@ async fn after_a_batch_in_which_a_message_fails() {
 }
 
 #[tokio::test]
+async fn after_a_batch_whose_last_body_rolls_back_a_nested_transaction() {
+    static RECONNECTIONS: AtomicUsize = AtomicUsize::new(0);
+    let world = counting_reconnections(&RECONNECTIONS).await;
+    let _clock = FrozenClock::start();
+    let batch = deliver_batch(&world.pool, (0..3).map(|id| Claim::new("tests", id)), async |tx, index| {
+        if index == 2 {
+            tx.begin().await?.rollback().await?;
+        }
+        record(tx, "m").await
+    });
+    assert_eq!(labels(&batch.await.unwrap()), ["processed"; 3]);
+    assert_eq!((world.effects().await, RECONNECTIONS.load(Ordering::Relaxed)), (3, 0));
+}
+
+#[tokio::test]
 async fn after_a_joined_handler_has_ended_the_callers_transaction() {
     static RECONNECTIONS: AtomicUsize = AtomicUsize::new(0);
     let world = counting_reconnections(&RECONNECTIONS).await;
     let body = async |tx: &mut Tx<'_>| tx.execute("ROLLBACK; BEGIN").await;
     let mut tx = world.pool.begin().await.unwrap();
-    join(&mut tx, &claim("m"), body).await.unwrap_err();
+    assert_outlived(&join(&mut tx, &claim("m"), body).await.unwrap_err());
     tx.rollback().await.unwrap();
     world.assert_pool_is_healthy("after the rollback").await;
     assert_eq!(RECONNECTIONS.load(Ordering::Relaxed), 0);

@@ -6,6 +6,7 @@ mod batches;
 mod commit;
 mod durability;
 mod gap_locks;
+mod hung_duplicate;
 mod lock_order;
 mod no_wait;
 mod outlived;

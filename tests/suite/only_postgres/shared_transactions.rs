@@ -66,6 +66,18 @@ async fn a_body_that_restarts_the_transaction_fails_only_its_message() {
     assert_eq!((world.effects().await, world.claims().await), (2, 2));
 }
 
+#[tokio::test]
+async fn a_rollback_to_the_savepoint_of_an_earlier_body_undoes_no_other_message() {
+    let world = World::new().await;
+    let _clock = FrozenClock::start();
+    let batch = deliver_batch(&world.pool, claims(3), async |tx, index| {
+        tx.execute(["SAVEPOINT own", "SELECT 1", "ROLLBACK TO own; RELEASE own"][index]).await?;
+        record(tx, "m").await
+    });
+    assert_eq!(labels(&batch.await.unwrap()), ["processed", "processed", "failed"]);
+    assert_eq!((world.effects().await, world.claims().await), (2, 2));
+}
+
 /// sqlx releases the savepoint and then rolls back to it, which finds any older savepoint with the same name.
 async fn cancel_nested_commit(tx: &mut Tx<'_>) -> sqlx::Result<()> {
     // Repeat until one is cancelled before its reply arrives.

@@ -1,7 +1,11 @@
 //! Transactions that SQLite rolls back.
 
-use idempotent_runtime::{Disposition, Error, idempotent, is_transient, join, join_replay, replay};
-use servers::log;
+use std::cell::Cell;
+
+use idempotent_runtime::{
+    Claim, Disposition, Error, deliver_batch, idempotent, is_transient, join, join_replay, replay,
+};
+use servers::{FrozenClock, log};
 use sqlx::{Executor as _, SqliteConnection};
 
 use crate::suite::harness::{Tx, World, beginning_with, claim, deliver_to, record};
@@ -16,6 +20,25 @@ async fn a_loop_that_goes_on_after_a_trigger_has_rolled_back_is_a_dead_letter() 
     world.run(trigger).await;
     let delivery = deliver_to(&world.pool, "m", async |tx| pay_carelessly(tx, 1..=8).await);
     assert_paid_once(&world, &delivery.await.unwrap_err()).await;
+}
+
+/// The failure of message 20 changes the groups, while message 30 is still waiting to be given its error.
+#[tokio::test]
+async fn a_batch_does_not_repeat_a_late_write_when_an_earlier_message_fails_on_its_second_run() {
+    let world = World::new().await;
+    let (_clock, has_run) = (FrozenClock::start(), Cell::new(false));
+    let batch = deliver_batch(&world.pool, (0..40).map(|id| Claim::new("tests", id)), async |tx, index| match index {
+        20 if has_run.replace(true) => Err(sqlx::Error::RowNotFound),
+        30 => {
+            let error = tx.execute("INSERT OR ROLLBACK INTO effects VALUES (NULL)").await.unwrap_err();
+            record(tx, "late").await?;
+            Err(error)
+        }
+        _ => Ok(()),
+    });
+    let results = batch.await.unwrap();
+    assert_eq!((0..40).filter(|&index| results[index].is_err()).collect::<Vec<_>>(), [20, 30]);
+    assert_eq!((world.effects().await, world.claims().await), (1, 38));
 }
 
 #[idempotent(key = "{id}", join, replay)]

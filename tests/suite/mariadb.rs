@@ -96,12 +96,13 @@ pub(crate) const ZONES: [&str; 3] =
 pub(crate) const SECONDS_LEFT: &str = "TIMESTAMPDIFF(SECOND, UTC_TIMESTAMP(), expires_at)";
 /// Turns the clock back: one statement for the database, and one for each session.
 pub(crate) const TEN_YEARS_BEHIND: [&str; 2] = ["DO 0", "SET timestamp = UNIX_TIMESTAMP(SYSDATE(6)) - 87600 * 3600"];
-/// Makes the deletion of ten claims take a second.
-pub(crate) const SLOW_DELETE: &str =
-    "CREATE TRIGGER slow BEFORE DELETE ON processed_messages FOR EACH ROW DO SLEEP(0.1)";
-/// Counts the deletions in progress.
-pub(crate) const SLEEPING: &str =
-    "SELECT count(*) FROM information_schema.processlist WHERE db = database() AND state = 'User sleep'";
+/// Makes the deletion of the claim `90` wait for the row of `gate`.
+pub(crate) const GATED_DELETE: &str = "
+    CREATE TRIGGER gated BEFORE DELETE ON processed_messages FOR EACH ROW
+    IF OLD.`key` = '90' THEN DELETE FROM gate WHERE id = 1; END IF";
+/// Counts the sessions that have reached that row.
+pub(crate) const AT_THE_GATE: &str =
+    "SELECT count(*) FROM information_schema.processlist WHERE db = database() AND info LIKE 'DELETE FROM gate%'";
 
 pub(crate) async fn database() -> servers::Database {
     servers::Database::mariadb().await

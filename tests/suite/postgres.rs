@@ -92,13 +92,13 @@ pub(crate) const TEN_YEARS_BEHIND: [&str; 2] = [
      CREATE FUNCTION statement_timestamp() RETURNS timestamptz LANGUAGE sql AS $$ SELECT public.clock_timestamp() $$",
     "SET search_path = public, pg_catalog",
 ];
-/// Makes the deletion of ten claims take a second.
-pub(crate) const SLOW_DELETE: &str = "\
-CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(0.1); RETURN OLD; END $$;
-CREATE TRIGGER slow BEFORE DELETE ON processed_messages FOR EACH ROW EXECUTE FUNCTION slow()";
-/// Counts the deletions in progress.
-pub(crate) const SLEEPING: &str =
-    "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'";
+/// Makes the deletion of the claim `90` wait for the row of `gate`.
+pub(crate) const GATED_DELETE: &str = "
+    CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN DELETE FROM gate; RETURN OLD; END $$;
+    CREATE TRIGGER gated BEFORE DELETE ON processed_messages FOR EACH ROW WHEN (OLD.key = '90') EXECUTE FUNCTION pass()";
+/// Counts the sessions that have reached that row.
+pub(crate) const AT_THE_GATE: &str =
+    "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'transactionid'";
 
 pub(crate) async fn database() -> servers::Database {
     servers::Database::postgres().await

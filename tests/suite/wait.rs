@@ -142,11 +142,17 @@ async fn deliveries_whose_wait_has_passed_share_one_answer() {
 
 #[tokio::test]
 async fn a_batch_waits_for_the_holder_of_one_of_its_messages() {
-    let world = World::new().await;
+    static ATTEMPTS: AtomicUsize = AtomicUsize::new(0);
+    let world = World::with(counting_attempts(&ATTEMPTS).max_connections(1)).await;
+    ATTEMPTS.store(0, Ordering::Relaxed);
     let holder = hold(&world, &["held"]).await;
     let claims = ["held", "new"].map(|key| Ok(claim(key).wait(Duration::MAX)));
     let mut batch = Box::pin(deliver_batch(&world.pool, claims, async |tx, _| record(tx, "m").await));
-    tokio::time::timeout(Duration::from_millis(300), &mut batch).await.expect_err("the batch should wait");
+    // A batch that did not wait would give up after two attempts: the group's, and that of the message alone.
+    tokio::select! {
+        results = &mut batch => panic!("the batch did not wait: {results:?}"),
+        () = eventually("the batch has tried twice", async || ATTEMPTS.load(Ordering::Relaxed) > 2) => {}
+    }
     holder.commit().await.unwrap();
     assert_eq!(labels(&batch.await.unwrap()), ["duplicate", "processed"]);
 }

@@ -23,6 +23,7 @@ async fn assert_runs_alone(refused: &str) {
         let results = deliver_batch(&pool, claims, async |tx, _| record(tx, "m").await).await;
         assert_eq!(labels(&results.unwrap()), ["processed"; 10], "{refused}");
     }
+    assert!(proxy.replacements() > 0, "nothing contained {refused}");
     assert_eq!(world.effects().await, 20);
     assert_eq!(reasons_for_not_sharing("refuses"), 1, "{}", log::text());
 }
@@ -55,8 +56,9 @@ async fn assert_survives_late_refusal(refused: &str) {
     let proxy = Proxy::start(world.database.url()).await;
     let pool = PoolOptions::<Db>::new().max_connections(1).connect(proxy.url()).await.unwrap();
     let before = settings(&pool).await;
-    let (_clock, has_refused) = (FrozenClock::start(), Cell::new(false));
+    let (_clock, has_refused, replacements) = (FrozenClock::start(), Cell::new(false), Cell::new(0));
     let batch = deliver_batch(&pool, (0..3).map(|index| Claim::new("tests", index)), async |tx, index| {
+        replacements.update(|count| count + proxy.replacements());
         proxy.reset();
         if index == 2 && !has_refused.replace(true) {
             proxy.rewrite(refused, &"?".repeat(refused.len()));
@@ -64,6 +66,7 @@ async fn assert_survives_late_refusal(refused: &str) {
         record(tx, "m").await
     });
     assert_eq!(labels(&Box::pin(batch).await.unwrap()), ["processed"; 3], "{refused}");
+    assert!(replacements.get() > 0, "no message ran again after a refusal of {refused}");
     assert_eq!((world.effects().await, settings(&pool).await), (3, before), "{refused}");
 }
 

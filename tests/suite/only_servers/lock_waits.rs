@@ -89,10 +89,10 @@ async fn slow_batch_does_not_lock_its_duplicates() {
 #[tokio::test]
 async fn a_waiting_delivery_does_not_flood_the_server() {
     let world = World::new().await;
-    let _holder = hold(&world, &["m"]).await;
+    let _holder = hold(&world, &["contested"]).await;
     let proxy = Proxy::start(world.database.url()).await;
     let pool = Pool::<Db>::connect(proxy.url()).await.unwrap();
-    let claim = claim("m").wait(Duration::from_millis(900));
+    let claim = claim("contested").wait(Duration::from_millis(900));
     for is_joined in [false, true] {
         let _ = proxy.take_sent_bytes();
         let body = async |tx: &mut Tx<'_>| record(tx, "m").await;
@@ -102,7 +102,9 @@ async fn a_waiting_delivery_does_not_flood_the_server() {
             deliver(&pool, &claim, body).await
         };
         assert_eq!(labels(&[result]), ["InProgress"]);
-        let attempts = String::from_utf8_lossy(&proxy.take_sent_bytes()).matches("INTO processed_messages").count();
-        assert!(attempts <= 30, "{attempts} attempts, joined: {is_joined}");
+        // The text of a prepared statement is sent only once, but every attempt sends the key. On MySQL, it can do so twice.
+        let sent = String::from_utf8_lossy(&proxy.take_sent_bytes()).into_owned();
+        let attempts = sent.matches("contested").count() - sent.matches("FOR SHARE NOWAIT").count();
+        assert!((1..=30).contains(&attempts), "{attempts} attempts, joined: {is_joined}");
     }
 }

@@ -40,20 +40,23 @@ async fn purge_skips_locked_claims() {
 #[tokio::test]
 async fn purge_does_not_block_deliveries() {
     let world = world().await;
-    // From now on, deleting the ten rows takes a second.
-    world.run(crate::SLOW_DELETE).await;
-    let mut purging = tokio::spawn({
+    world.run("CREATE TABLE gate (id int PRIMARY KEY); INSERT INTO gate VALUES (1)").await;
+    world.run(crate::GATED_DELETE).await;
+    let mut gate = world.pool.begin().await.unwrap();
+    gate.execute("SELECT * FROM gate FOR UPDATE").await.unwrap();
+    let purging = tokio::spawn({
         let pool = world.pool.clone();
         async move { purge(&pool).await }
     });
-    while world.number(crate::SLEEPING).await == 0 {}
+    eventually("the purge is held up in its batch", async || world.number(crate::AT_THE_GATE).await == 1).await;
     for id in 0..10 {
         // In both indexes, the new claims fall next to rows that are being deleted.
         let claim = claim(&format!("{id}5")).retention(Duration::from_mins(1));
         assert!(deliver(&world.pool, &claim, async |tx| record(tx, "m").await).await.unwrap().is_processed());
     }
     assert!(!purging.is_finished(), "the deliveries waited for the purge");
-    assert_eq!((&mut purging).await.unwrap().unwrap(), 10);
+    gate.rollback().await.unwrap();
+    assert_eq!(purging.await.unwrap().unwrap(), 10);
 }
 
 const IS_POSTGRES: bool = matches!(<Db as sqlx::Database>::NAME.as_bytes(), b"PostgreSQL");

@@ -33,6 +33,9 @@ fn unambiguous_text_with_a_zone_is_read() {
         "2023-03-06 05:14:00 UTC+01:00",
         "2023-03-06 04:14:00 +0000 UTC",
         "2023-03-06 12:14:00 +0800 CST",
+        "2023-03-05 19:14:00 -0900 AKST",
+        "2023-03-06 05:14:00 UTC+01",
+        "2023-03-06 05:14:00 GMT+01",
         "2023-03-06 07:14:00 +0300 +03",
         "2023-03-06T05:14:00+01:00[Europe/Paris]",
         "2023/03/05 20:14:00 -0800",
@@ -79,6 +82,10 @@ fn other_text_is_invalid() {
         "2023-03-06 04:14:00 +01:00:30",
         "2023-03-06 04:14:00 +0100 +0200",
         "2023-03-06 04:14:00 +0000 maybe",
+        "2023-03-06 04:14:00 +0000 Later",
+        "2023-03-06 04:14:00 +0000 PM",
+        "2023-03-06 04:14:00 +0000 (UTC",
+        "2023-03-06 04:14:00 UTC CET",
         "2023-03-06 04:14:00 +01\u{e9}",
         "NaN",
         "1e999",
@@ -101,6 +108,10 @@ mod typed {
                 assert_eq!(from_str(json).ok(), Some(UnixMillis(1_428_537_600)), "{json}");
             }
         }
+        for json in ["-7", "-7.9", r#"" -7.9 ""#, r#"{"$serde_json::private::Number": "-7.9"}"#] {
+            assert_eq!(from_str(json).ok(), Some(UnixSeconds(-7)), "{json}");
+        }
+        assert_eq!(from_str("null").ok(), Some(None::<UnixSeconds>));
         assert_eq!(from_str(r#"{"@type": "integer", "$text": "-7"}"#).ok(), Some(UnixSeconds(-7)));
     }
 
@@ -115,6 +126,7 @@ mod typed {
     #[test]
     fn unix_time_is_written_and_read_as_an_integer() {
         let times = (UnixSeconds(i64::MIN), UnixMillis(i64::MAX));
+        assert_eq!(serde_json::to_string(&times).unwrap(), "[-9223372036854775808,9223372036854775807]");
         assert_eq!(from_str(&serde_json::to_string(&times).unwrap()).ok(), Some(times));
 
         let mut buffer = [0; 20];

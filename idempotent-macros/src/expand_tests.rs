@@ -107,6 +107,24 @@ fn expand_text(arguments: &str, item: &str) -> String {
 }
 
 #[test]
+fn the_default_consumer_is_the_package_and_the_function_as_written() {
+    let expand = |package: &str, function: &str| {
+        let item = format!("async fn {function}(_tx: &mut PgConnection, id: u8) -> sqlx::Result<()> {{}}");
+        idempotent(r#"key = "{id}""#.parse().unwrap(), item.parse().unwrap(), package).to_string()
+    };
+    let longest = "p".repeat(126);
+    for (package, function, consumer) in [
+        ("My-shop_2", "_grant_Credit", "My-shop_2._grant_Credit"),
+        ("shop", "r#return", "shop.return"),
+        (&longest, "f", &format!("{longest}.f")),
+    ] {
+        let expanded = expand(package, function);
+        assert!(expanded.contains(&format!("consumer : {consumer:?}")), "{expanded}");
+    }
+    assert!(expand(&longest, "fg").contains("must be 1 to 128 visible ASCII characters"));
+}
+
+#[test]
 fn a_sentence_appears_only_with_the_options_that_make_it_true() {
     let item = "async fn grant(tx: &mut PgConnection, event: &Event, ids: Vec<u8>) -> sqlx::Result<()> {}";
     let key = r#"key = "{event.id}""#;

@@ -31,5 +31,6 @@ async fn default_consumer_has_no_raw_prefix() {
     // On Windows, the GNU linker drops the catalog's entry for a handler that is never called.
     let event = Event { r#type: "paid".to_owned(), r#gen: 1, r#await: (2, 3) };
     callers(&super::migrated_pool().await, &event).await.unwrap();
-    assert!(idempotent_runtime::catalog().to_string().contains(".match"));
+    let catalog = idempotent_runtime::catalog().to_string();
+    assert!(catalog.contains("| tests.match |"), "{catalog}");
 }

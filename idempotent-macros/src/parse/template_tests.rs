@@ -60,7 +60,7 @@ fn literal_text_is_visible_ascii_with_matched_braces() {
 
 #[test]
 fn fields_are_separated_by_punctuation() {
-    for source in ["{id}{event.id}", "{id}x:{event.id}"] {
+    for source in ["{id}{event.id}", "{id}x:{event.id}", "{id}:{id}{event.id}"] {
         assert!(parse(source).is_err(), "{source}");
     }
     for separator in "!\"#$&'()*+,-./:;<=>?@[\\]^_`|~".chars() {
@@ -74,6 +74,39 @@ fn string_indices_can_contain_any_character() {
     assert_eq!(template.texts, ["", ":", ""]);
     assert_eq!(steps(&template.fields[0]), ["event", r#""a.b""#, "0", "id", r#""}{][""#]);
     assert_eq!(steps(&template.fields[1]), ["event", r#""\"}\\""#, r#""é %\n""#, "as_str()"]);
+}
+
+#[test]
+fn every_escape_in_an_index_keeps_its_meaning() {
+    for (written, expected) in [
+        (r"\n", "\n"),
+        (r"\r", "\r"),
+        (r"\t", "\t"),
+        (r"\0", "\0"),
+        (r"\'", "'"),
+        (r#"\""#, "\""),
+        (r"\\n", "\\n"),
+        (r"\u{41}\u{1F511}b", "A\u{1f511}b"),
+        (" {{A}} ", " {{A}} "),
+        ("0", "0"),
+        ("", ""),
+    ] {
+        let template = parse(&format!(r#"{{event["{written}"]}}"#)).unwrap();
+        let index: LitStr = syn::parse_str(&steps(&template.fields[0])[1]).unwrap();
+        assert_eq!(index.value(), expected, "{written}");
+    }
+}
+
+/// The runtime's tests pin which characters those are.
+#[test]
+fn the_macro_accepts_the_same_literal_text_as_the_runtime() {
+    for char in '\0'..='\u{ff}' {
+        for shape in ["?x{id}:{id}", "{id}?x{id}", "{id}??{id}", "{id}:{id}x?"] {
+            let source = shape.replace('?', &char.to_string());
+            let at_run_time = idempotent_runtime::Template::new(&source, &[&1, &2]);
+            assert_eq!(parse(&source).is_ok(), at_run_time.is_ok(), "{source:?}");
+        }
+    }
 }
 
 #[test]

@@ -15,6 +15,7 @@ mod disposition;
 mod duplicates;
 mod each;
 mod fingerprint;
+mod format;
 pub(crate) mod harness;
 mod inner_deliveries;
 mod join;

@@ -1,0 +1,168 @@
+//! What a first and a later delivery write to each column, by every path. [`Rows`] names the columns.
+
+use std::time::{Duration, SystemTime};
+
+use idempotent_runtime::{Claim, Ties, UnixMillis, UnixSeconds};
+
+use super::paths::Path;
+use super::rows::{Rows, backdate, clear};
+use crate::suite::harness::{World, claim};
+
+const TWO_HOURS: Duration = Duration::from_hours(2);
+/// 2100-01-02 03:04:05.678
+const FUTURE: UnixMillis = UnixMillis(4_102_542_245_678);
+/// The time that [`backdate`] sets.
+const OLD: &str = "2001-01-01 00:00:00.000";
+/// The fingerprint of the value 100.
+const FINGERPRINT: &str = "d5312ed165126e55649ecb23ae1d48887544976efea46a48eb5d85a6eeb4d306";
+
+fn keyless(entity: &str, number: i64) -> Claim {
+    Claim::in_sequence("tests", entity, number).unwrap()
+}
+
+#[tokio::test]
+async fn a_first_delivery_writes_its_claim() {
+    let world = World::new().await;
+    let an_hour_ago = SystemTime::now() - Duration::from_hours(1);
+    // Out of order, because the rows are sorted before they are inserted.
+    let messages = [
+        claim("d").retention(Duration::MAX).occurred_at(UnixSeconds(i64::MAX)),
+        claim("a"),
+        claim("c").retention(Duration::from_millis(60_111)).occurred_at(FUTURE),
+        claim("b'B ").sender("E\\u").retention(TWO_HOURS).occurred_at(an_hour_ago).fingerprint(100),
+        claim("e").occurred_at(FUTURE).occurred_at(None::<UnixMillis>),
+        claim("a").retention(TWO_HOURS).fingerprint(100),
+    ];
+    for path in Path::ALL {
+        let rows = Rows::after(&world, path.deliver(&world.pool, &messages)).await;
+        let expected = [
+            format!("tests |  | a | now | now+7d | random | NULL | {}", path.value("1")),
+            format!("tests |  | c | now | 2100-01-02 03:05:05.789 | random | NULL | {}", path.value("2")),
+            format!("tests |  | d | now | 9099-12-08 00:00:00.000 | random | NULL | {}", path.value("0")),
+            format!("tests |  | e | now | now+7d | random | NULL | {}", path.value("4")),
+            format!("tests | E\\u | b'B%20 | now | now+2h | random | {FINGERPRINT} | {}", path.value("3")),
+        ];
+        assert_eq!(rows.claims, expected, "{path:?}");
+        assert_eq!(rows.positions, [""; 0], "{path:?}");
+        clear(&world).await;
+    }
+}
+
+#[tokio::test]
+async fn a_first_delivery_writes_its_position() {
+    let world = World::new().await;
+    let messages = [
+        keyless("twice", 1),
+        keyless("twice", 3),
+        keyless("twice", 2),
+        keyless("min", i64::MIN),
+        keyless("max", i64::MAX),
+        keyless("consecutive", 0).consecutive_from(0),
+        claim("a").sender("E\\u").sequence("b'B ", FUTURE),
+    ];
+    for path in Path::ALL {
+        let rows = Rows::after(&world, path.deliver(&world.pool, &messages)).await;
+        let expected = [
+            "tests |  | consecutive | 0 | now | random",
+            "tests |  | max | 9223372036854775807 | now | random",
+            "tests |  | min | -9223372036854775808 | now | random",
+            "tests |  | twice | 3 | now | random",
+            "tests | E\\u | b'B%20 | 4102542245678000 | now | random",
+        ];
+        assert_eq!(rows.positions, expected, "{path:?}");
+        let expected = format!("tests | E\\u | a | now | now+7d | random | NULL | {}", path.value("6"));
+        assert_eq!(rows.claims, [expected], "{path:?}");
+        clear(&world).await;
+    }
+}
+
+#[tokio::test]
+async fn a_later_delivery_leaves_a_claim_unchanged() {
+    let world = World::new().await;
+    let first = [claim("a"), claim("b").fingerprint(100), claim("c").fingerprint(100), keyless("order", 5)];
+    let later = [
+        claim("c"),
+        claim("a").fingerprint(100).retention(TWO_HOURS).occurred_at(FUTURE),
+        claim("b").fingerprint(100),
+        claim("stale").sequence("order", 4),
+        // The claim belongs to the message that runs, which also makes a shared transaction commit.
+        claim("d").sequence("order", 4),
+        claim("d").sequence("order", 6).fingerprint(100).retention(TWO_HOURS),
+    ];
+    for path in Path::ALL {
+        Path::ReplayBatch.deliver(&world.pool, &first).await.unwrap();
+        backdate(&world).await;
+        let rows = Rows::after(&world, path.deliver(&world.pool, &later)).await;
+        let expected = [
+            format!("tests |  | a | {OLD} | {OLD} | 7 | NULL | 0"),
+            format!("tests |  | b | {OLD} | {OLD} | 7 | {FINGERPRINT} | 1"),
+            format!("tests |  | c | {OLD} | {OLD} | 7 | {FINGERPRINT} | 2"),
+            format!("tests |  | d | now | now+2h | random | {FINGERPRINT} | {}", path.value("5")),
+        ];
+        assert_eq!(rows.claims, expected, "{path:?}");
+        clear(&world).await;
+    }
+}
+
+#[tokio::test]
+async fn a_later_delivery_rewrites_a_position_only_if_its_number_is_applied() {
+    let world = World::new().await;
+    let entities = ["consecutive", "duplicate", "equal", "higher", "lower", "tie"];
+    let first = entities.map(|entity| claim(entity).sequence(entity, 5));
+    let later = [
+        claim("consecutive").sequence("consecutive", 6).consecutive_from(5),
+        claim("duplicate").sequence("duplicate", 9),
+        claim("duplicate").sequence("unknown", 9),
+        keyless("equal", 5),
+        keyless("higher", 9),
+        keyless("lower", 4),
+        claim("new").sequence("tie", 5).ties(Ties::Run),
+    ];
+    for path in Path::ALL {
+        Path::Each.deliver(&world.pool, &first).await.unwrap();
+        backdate(&world).await;
+        let rows = Rows::after(&world, path.deliver(&world.pool, &later)).await;
+        let expected = [
+            "tests |  | consecutive | 6 | now | random",
+            "tests |  | duplicate | 5 | 2001-01-01 00:00:00.000 | 7",
+            "tests |  | equal | 5 | 2001-01-01 00:00:00.000 | 7",
+            "tests |  | higher | 9 | now | random",
+            "tests |  | lower | 5 | 2001-01-01 00:00:00.000 | 7",
+            "tests |  | tie | 5 | now | random",
+        ];
+        assert_eq!(rows.positions, expected, "{path:?}");
+        clear(&world).await;
+    }
+}
+
+#[tokio::test]
+async fn insert_writes_only_a_new_claim_and_ignores_its_event_time() {
+    let world = World::new().await;
+    let insert = async |claim: Claim| {
+        let mut tx = world.pool.begin().await?;
+        claim.sender("eu").occurred_at(FUTURE).sequence("order", 5).insert(&mut tx).await?;
+        tx.commit().await
+    };
+    let first = Rows::after(&world, insert(claim("a").retention(TWO_HOURS).fingerprint(100))).await;
+    assert_eq!(first.claims, [format!("tests | eu | a | now | now+2h | random | {FINGERPRINT} | NULL")]);
+
+    backdate(&world).await;
+    let later = Rows::after(&world, insert(claim("a").fingerprint(900))).await;
+    assert_eq!(later.claims, [format!("tests | eu | a | {OLD} | {OLD} | 7 | {FINGERPRINT} | NULL")]);
+    assert_eq!(later.positions, [""; 0]);
+}
+
+#[tokio::test]
+async fn the_longest_names_are_stored_whole() {
+    let world = World::new().await;
+    let consumer: &str = "c".repeat(128).leak();
+    let (sender, key, entity) = ("s".repeat(128), "k".repeat(255), "e".repeat(255));
+    let message = Claim::new(consumer, &key).unwrap().sender(&sender).sequence(&entity, 1);
+    let messages = [message.clone(), message];
+    for path in [Path::Single, Path::Each] {
+        let rows = Rows::after(&world, path.deliver(&world.pool, &messages)).await;
+        assert_eq!(rows.claims, [format!("{consumer} | {sender} | {key} | now | now+7d | random | NULL | NULL")]);
+        assert_eq!(rows.positions, [format!("{consumer} | {sender} | {entity} | 1 | now | random")]);
+        clear(&world).await;
+    }
+}

@@ -9,6 +9,8 @@ mod expand;
 #[cfg(test)]
 mod expand_tests;
 mod key_part;
+#[cfg(test)]
+mod options_tests;
 mod parse;
 mod runtime;
 mod syntax;

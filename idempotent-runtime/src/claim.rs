@@ -360,3 +360,7 @@ impl Claim {
         })
     }
 }
+
+#[cfg(test)]
+#[path = "claim_tests.rs"]
+mod tests;

@@ -51,3 +51,7 @@ pub struct Batch<T> {
     /// The outcome of each message, in input order.
     pub outcomes: Vec<Outcome<()>>,
 }
+
+#[cfg(test)]
+#[path = "outcome_tests.rs"]
+mod tests;

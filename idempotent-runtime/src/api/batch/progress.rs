@@ -219,3 +219,7 @@ fn server_reply(error: &sqlx::Error) -> Option<String> {
         None => error.as_database_error().map(ToString::to_string),
     }
 }
+
+#[cfg(all(test, feature = "sqlite"))]
+#[path = "progress_tests.rs"]
+mod tests;

@@ -26,6 +26,7 @@ mod migrate;
 pub(crate) mod nesting;
 mod occurred_at;
 mod one_effect;
+mod options;
 mod outlived;
 mod own_rows;
 mod payloads;

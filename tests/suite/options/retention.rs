@@ -1,0 +1,137 @@
+//! `retention` and `occurred_at`: when a claim expires, and which messages are too old or too far ahead.
+//!
+//! Times are in milliseconds.
+
+use std::time::Duration;
+
+use idempotent_runtime::{Claim, UnixMillis, idempotent};
+use servers::log;
+use sqlx::Transaction;
+
+use super::clock::{assert_is_kept_for, expiry, now};
+use super::paths::PATHS;
+use crate::Db;
+use crate::suite::harness::{World, claim};
+
+const MINUTE: i64 = 60_000;
+const HOUR: i64 = 3_600_000;
+const DAY: i64 = 86_400_000;
+
+#[idempotent(key = "{id}")]
+async fn keep_by_default(_tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<()> {
+    Ok(())
+}
+
+#[idempotent(key = "{id}", retention = "90s")]
+async fn keep_seconds(_tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<()> {
+    Ok(())
+}
+
+#[idempotent(key = "{id}", retention = "5m", join)]
+async fn keep_minutes(_tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<()> {
+    Ok(())
+}
+
+#[idempotent(key = "{id}", retention = "3h", each = "id in ids")]
+async fn keep_hours(_tx: &mut Transaction<'_, Db>, ids: Vec<&str>) -> sqlx::Result<usize> {
+    Ok(ids.len())
+}
+
+#[idempotent(key = "{id}", retention = "36500d")]
+async fn keep_days(_tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<()> {
+    Ok(())
+}
+
+#[idempotent(key = "{id}", retention = "2w", batch(name = "keep_all_weeks", over = "id"))]
+async fn keep_weeks(_tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<()> {
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_claim_is_kept_for_the_retention_in_each_unit() {
+    let world = World::new().await;
+    let start = now(&world).await;
+    keep_by_default(&world.pool, "default").await.unwrap();
+    world.deliver("builder").await.unwrap();
+    keep_seconds(&world.pool, "90s").await.unwrap();
+    let mut tx = world.pool.begin().await.unwrap();
+    keep_minutes(&mut tx, "5m").await.unwrap();
+    tx.commit().await.unwrap();
+    keep_hours(&world.pool, vec!["first", "3h"]).await.unwrap();
+    keep_days(&world.pool, "36500d").await.unwrap();
+    keep_all_weeks(&world.pool, &["first", "2w"]).await.unwrap();
+
+    for (key, retention) in [
+        ("default", 604_800_000),
+        ("builder", 604_800_000),
+        ("90s", 90_000),
+        ("5m", 300_000),
+        ("3h", 10_800_000),
+        ("36500d", 3_153_600_000_000),
+        ("2w", 1_209_600_000),
+    ] {
+        assert_is_kept_for(&world, key, start, retention).await;
+    }
+}
+
+#[tokio::test]
+async fn the_retention_of_a_past_event_counts_from_its_first_delivery() {
+    let world = World::new().await;
+    for path in PATHS {
+        let key = format!("{path:?}");
+        let start = now(&world).await;
+        let claim = claim(&key).retention(Duration::from_hours(2)).occurred_at(UnixMillis(start - HOUR));
+        assert_eq!(path.deliver(&world, &claim).await, "processed");
+        assert_eq!(path.deliver(&world, &claim.retention(Duration::from_hours(9))).await, "duplicate");
+        assert_is_kept_for(&world, &key, start, 7_200_000).await;
+    }
+}
+
+#[tokio::test]
+async fn the_retention_of_a_future_event_counts_from_its_time() {
+    let world = World::new().await;
+    for path in PATHS {
+        for (time, retention, expected) in [
+            (5_000_000_000_125, Duration::from_millis(1_250), 5_000_000_001_375),
+            // A century from the year 9000.
+            (i64::MAX, Duration::MAX, 224_998_992_000_000),
+        ] {
+            let key = format!("{path:?}{time}");
+            let claim = claim(&key).retention(retention).occurred_at(UnixMillis(time));
+            assert_eq!(path.deliver(&world, &claim).await, "processed", "{key}");
+            assert_eq!(expiry(&world, &key).await, expected, "{key}");
+        }
+    }
+}
+
+/// The clock moves on during a delivery, so one side of each limit has a margin.
+#[tokio::test]
+async fn an_event_may_be_as_old_as_the_retention_and_a_day_ahead() {
+    let with_key: fn(&str) -> Claim = claim;
+    let with_both: fn(&str) -> Claim = |id| claim(id).sequence(id, 1);
+    let with_sequence: fn(&str) -> Claim = |id| Claim::in_sequence("tests", id, 1).unwrap();
+    // How far the event is ahead, the result, and whether a warning is logged.
+    let table = [
+        (with_key, -HOUR - 1, "Expired", false),
+        (with_key, -HOUR + 2 * MINUTE, "processed", false),
+        (with_key, DAY, "processed", false),
+        (with_key, DAY + 2 * MINUTE, "processed", true),
+        (with_both, -HOUR - 1, "Expired", false),
+        (with_both, DAY + 2 * MINUTE, "FutureTimestamp", false),
+        (with_sequence, -HOUR - 1, "processed", false),
+        (with_sequence, DAY, "processed", false),
+        (with_sequence, DAY + 2 * MINUTE, "FutureTimestamp", false),
+    ];
+    let world = World::new().await;
+    for path in PATHS {
+        for (row, (claim, ahead, expected, warns)) in table.into_iter().enumerate() {
+            log::start();
+            let id = format!("{path:?}{row}");
+            let time = UnixMillis(now(&world).await + ahead);
+            let claim = claim(&id).retention(Duration::from_hours(1)).occurred_at(time);
+            assert_eq!(path.deliver(&world, &claim).await, expected, "{id}");
+            let warning = ["WARN", "expiry: `occurred_at` is more than a day in the future"];
+            assert_eq!(log::has_line(&warning), warns, "{id}: {}", log::text());
+        }
+    }
+}

@@ -8,6 +8,7 @@ mod missing_claims;
 mod missing_sender;
 mod rebuild;
 mod sequence;
+mod shared_name;
 mod wrong_key;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -2,13 +2,13 @@
 
 use std::cell::Cell;
 
-use idempotent_runtime::{Claim, Database, Outcome, deliver, join, migrate};
+use idempotent_runtime::{Claim, Database, Isolation, Outcome, deliver, join, migrate};
 use servers::{Server, eventually};
 use sqlx::postgres::PgAdvisoryLock;
-use sqlx::{Connection as _, Executor, MySql, PgTransaction, Pool, Postgres, Transaction};
+use sqlx::{AssertSqlSafe, Connection as _, Executor, MySql, PgTransaction, Pool, Postgres, Transaction};
 use tokio::sync::Notify;
 
-use crate::fixture::Fixture;
+use crate::fixture::{Fixture, code_spans, page};
 
 /// Who takes the lock, and with which statements.
 #[derive(Clone, Copy, Debug)]
@@ -151,39 +151,57 @@ async fn only_a_lock_that_lasts_until_the_commit_holds_on_mariadb() {
     }
 }
 
-/// Two callers read, and each then calls a `join` body that locks, and finds or creates the member. Counts the members.
-async fn join_after_reading(pool: &Pool<MySql>, begin: &'static str, find: &'static str) -> usize {
-    pool.execute("DELETE FROM members; DELETE FROM processed_messages").await.unwrap();
-    let mut callers = Vec::new();
-    for event in ["first", "second"] {
-        let mut tx = pool.begin_with(begin).await.unwrap();
-        tx.execute("SELECT id FROM locks").await.unwrap();
-        callers.push((tx, Claim::new("members", event).unwrap()));
-    }
-    for (mut tx, claim) in callers {
-        let body = async |tx: &mut Transaction<'_, MySql>| {
-            tx.execute("INSERT INTO locks VALUES (7) ON DUPLICATE KEY UPDATE id = 7").await?;
-            if tx.fetch_all(find).await?.is_empty() {
-                tx.execute("INSERT INTO members VALUES (7)").await?;
-            }
-            Ok::<_, sqlx::Error>(())
-        };
-        assert!(join(&mut tx, &claim, body).await.unwrap().is_processed());
-        tx.commit().await.unwrap();
-    }
-    pool.fetch_all("SELECT id FROM members").await.unwrap().len()
+/// Calls a `join` body that locks, and finds or creates the member.
+async fn join_member(tx: &mut Transaction<'_, MySql>, event: &str, find: &'static str) -> sqlx::Result<()> {
+    let body = async |tx: &mut Transaction<'_, MySql>| {
+        tx.execute("INSERT INTO locks VALUES (7) ON DUPLICATE KEY UPDATE id = 7").await?;
+        if tx.fetch_all(find).await?.is_empty() {
+            tx.execute("INSERT INTO members VALUES (7)").await?;
+        }
+        Ok::<_, sqlx::Error>(())
+    };
+    assert!(join(tx, &Claim::new("members", event)?, body).await?.is_processed());
+    Ok(())
 }
 
 #[tokio::test]
 async fn a_callers_earlier_read_defeats_the_lock_of_a_join_body_on_mariadb() {
-    const READ_COMMITTED: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; BEGIN";
+    let page = page("guarantees");
+    let call = code_spans(&page).find(|code| code.contains("begin_with")).unwrap();
+    let read_committed = call.split('"').nth(1).unwrap();
     let database = servers::Database::mariadb().await;
     let Service { pool, .. } = Service::<MySql>::new(database.url(), "").await;
     pool.execute("INSERT INTO locks VALUES (7)").await.unwrap();
+    pool.execute("CREATE VIEW grouped AS SELECT id, count(*) FROM members GROUP BY id").await.unwrap();
+    let take_members = async || {
+        pool.execute("DELETE FROM processed_messages").await.unwrap();
+        pool.execute("DELETE FROM members").await.unwrap().rows_affected()
+    };
 
-    assert_eq!(join_after_reading(&pool, "BEGIN", "SELECT id FROM members").await, 2);
-    assert_eq!(join_after_reading(&pool, "BEGIN", "SELECT id FROM members FOR UPDATE").await, 1);
-    assert_eq!(join_after_reading(&pool, READ_COMMITTED, "SELECT id FROM members").await, 1);
+    for find in [
+        "SELECT id FROM members",
+        "SELECT 1 FROM DUAL WHERE EXISTS (SELECT id FROM members) FOR UPDATE",
+        "SELECT id FROM grouped FOR UPDATE",
+    ] {
+        // Another event commits between the caller's read and its call.
+        let caller = async |tx: &mut Transaction<'_, MySql>| {
+            tx.execute("SELECT id FROM locks").await?;
+            let mut other = pool.begin().await?;
+            join_member(&mut other, "first", find).await?;
+            other.commit().await?;
+            join_member(tx, "second", find).await
+        };
+        for (begin, members) in [("BEGIN", 2), (read_committed, 1)] {
+            let mut tx = pool.begin_with(AssertSqlSafe(begin)).await.unwrap();
+            caller(&mut tx).await.unwrap();
+            tx.commit().await.unwrap();
+            assert_eq!(take_members().await, members, "{begin}; {find}");
+        }
+        for (level, members) in [(Isolation::RepeatableRead, 2), (Isolation::ReadCommitted, 1)] {
+            deliver(&pool, &Claim::new("outer", "second").unwrap().isolation(level), caller).await.unwrap();
+            assert_eq!(take_members().await, members, "{level:?}; {find}");
+        }
+    }
 }
 
 #[tokio::test]

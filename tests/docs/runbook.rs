@@ -4,8 +4,10 @@ mod convert;
 pub(crate) mod erase;
 mod hidden_tables;
 mod late_writes;
+mod other_rows;
 pub(crate) mod rerun;
 mod rerun_joined;
+mod restarted;
 mod tenant_in_both_sets;
 
 use std::collections::BTreeSet;
@@ -28,6 +30,8 @@ async fn postgres() {
     rerun::check(&db.app).await;
     erase::postgres::check(&db.app).await;
     convert::check(&db.app).await;
+    other_rows::check_pasted_keys(&db.app).await;
+    other_rows::check_positions_of_two_senders(&db.app).await;
 }
 
 #[tokio::test]
@@ -46,6 +50,8 @@ async fn mariadb() {
     rerun::check(&app).await;
     erase::mysql::check(&app).await;
     convert::check(&app).await;
+    other_rows::check_pasted_keys(&app).await;
+    other_rows::check_positions_of_two_senders(&app).await;
 }
 
 #[tokio::test]
@@ -57,6 +63,8 @@ async fn sqlite() {
     rerun::check(&pool).await;
     erase::sqlite::check(&pool).await;
     convert::check(&pool).await;
+    other_rows::check_pasted_keys(&pool).await;
+    other_rows::check_positions_of_two_senders(&pool).await;
 
     let columns = "SELECT name FROM pragma_table_info('processed_messages')
                    UNION SELECT name FROM pragma_table_info('processed_messages_positions')";
@@ -116,7 +124,7 @@ where
     // A message seems lost.
     deliver(claim(OLD, "a").sequence("order-7", 5)).await;
     assert_eq!(first_column(&find_claim).await, [OLD]);
-    assert_eq!(run(&find_position).await[0].get::<i64, _>(1), 5);
+    assert_eq!(run(&find_position).await[0].get::<i64, _>(2), 5);
 
     // A processed message has to run again.
     run(&delete_claim).await;

@@ -27,8 +27,8 @@ pub struct Template<'a>(FilledTemplate<'a>);
 impl<'a> Template<'a> {
     /// Fills the placeholders of `template` with `values`, in order.
     ///
-    /// Copy the template from the attribute or from [`catalog`](crate::catalog()). Placeholder names do not affect a
-    /// key, sender or entity, but they decide which fingerprints are compared.
+    /// Copy the template from the attribute. Placeholder names do not affect a key, sender or entity, but they decide
+    /// which fingerprints are compared.
     ///
     /// # Errors
     ///

@@ -17,14 +17,23 @@ fn customers() -> Vec<String> {
 
 /// Defines the test for one database, whose first bound parameter is written as `$parameter`.
 macro_rules! on_database {
-    ($name:ident, $pool:ident, $parameter:literal) => {
+    ($name:ident, $db:ident, $parameter:literal, $consumer:literal) => {
         pub(super) mod $name {
             use idempotent_runtime::{Claim, Error, KeyPart, Outcome, Template, deliver, replay, replay_batch};
             use sqlx::{AssertSqlSafe, Executor as _};
 
             use super::stored_sender;
 
-            pub(crate) async fn check(pool: &sqlx::$pool) {
+            #[idempotent_runtime::idempotent(key = "{id}", sender = "{customer}", replay, consumer = $consumer)]
+            async fn by_tuple(
+                _tx: &mut sqlx::Transaction<'_, sqlx::$db>,
+                id: u8,
+                customer: (&str, u8),
+            ) -> sqlx::Result<u8> {
+                Ok(id)
+            }
+
+            pub(crate) async fn check(pool: &sqlx::Pool<sqlx::$db>) {
                 let claim = |consumer, sender: &dyn KeyPart| Claim::new(consumer, "k").unwrap().sender(sender);
                 let respond = async |claim: Claim| replay(pool, &claim, async |_| Ok::<_, sqlx::Error>(1)).await;
                 let by_statement = super::statement();
@@ -69,6 +78,17 @@ macro_rules! on_database {
                 respond(claim("erase.both", &template).fingerprint("first")).await.unwrap();
                 assert_eq!(erase(&template).await, 1);
 
+                let customer = ("eu west", 7);
+                by_tuple(pool, 1, customer).await.unwrap();
+                assert_eq!(erase(&customer).await, 0);
+                assert_eq!(erase(&Template::new("{customer}", &[&customer]).unwrap()).await, 1);
+
+                // The catalog's table shows this template with a backslash.
+                let piped = |text| Template::new(text, &[&"eu", &"ada"]).unwrap();
+                respond(claim("erase.both", &piped("{region}|{name}"))).await.unwrap();
+                assert_eq!(erase(&piped(r"{region}\|{name}")).await, 0);
+                assert_eq!(erase(&piped("{region}|{name}")).await, 1);
+
                 // A blank name must not be taken for the empty sender of other handlers.
                 stored_sender("").unwrap_err();
                 let left = "SELECT 1 FROM processed_messages
@@ -79,6 +99,6 @@ macro_rules! on_database {
     };
 }
 
-on_database!(postgres, PgPool, "$1");
-on_database!(mysql, MySqlPool, "?");
-on_database!(sqlite, SqlitePool, "?");
+on_database!(postgres, Postgres, "$1", "erase.postgres");
+on_database!(mysql, MySql, "?", "erase.mysql");
+on_database!(sqlite, Sqlite, "?", "erase.sqlite");

@@ -142,3 +142,7 @@ fn format_duration(seconds: u64) -> String {
     }
     format!("{seconds}s")
 }
+
+#[cfg(test)]
+#[path = "catalog_tests.rs"]
+mod tests;

@@ -345,3 +345,7 @@ impl DatabaseError for LostTransaction {
         Box::new(self.error)
     }
 }
+
+#[cfg(test)]
+#[path = "error_tests.rs"]
+mod tests;

@@ -79,3 +79,7 @@ pub(crate) fn map_table_error<DB: ErrorCodes>(error: sqlx::Error) -> sqlx::Error
         _ => error,
     }
 }
+
+#[cfg(test)]
+#[path = "errors_tests.rs"]
+pub(super) mod tests;

@@ -82,3 +82,7 @@ impl ErrorCodes for sqlx::MySql {
 fn number(error: &sqlx::Error) -> Option<u16> {
     error.as_database_error()?.try_downcast_ref().map(MySqlDatabaseError::number)
 }
+
+#[cfg(test)]
+#[path = "errors_tests.rs"]
+mod tests;

@@ -80,3 +80,7 @@ impl ErrorCodes for sqlx::Postgres {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "errors_tests.rs"]
+mod tests;

@@ -55,3 +55,7 @@ fn low_byte(error: &dyn DatabaseError) -> Option<u32> {
     let extended: u32 = error.code()?.parse().ok()?;
     Some(extended & 0xFF)
 }
+
+#[cfg(test)]
+#[path = "errors_tests.rs"]
+mod tests;

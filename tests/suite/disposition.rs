@@ -79,6 +79,14 @@ fn library_errors_are_found_in_any_wrapper() {
         (&|| Error::NotMigrated { source: sqlx::Error::WorkerCrashed }, Retry),
         (&|| Error::InvalidConsumer { consumer }, Retry),
         (&|| Error::NumberTooLarge { consumer }, DeadLetter),
+        (&|| Error::InvalidNumber { consumer }, DeadLetter),
+        (&|| Error::InvalidTimestamp { consumer }, DeadLetter),
+        (&|| Error::FutureTimestamp { consumer, index: None }, DeadLetter),
+        (&|| Error::BelowFirstNumber { consumer, first: 1, number: 0, index: None }, DeadLetter),
+        (&|| Error::SequenceGap { consumer, expected: 1, number: 2, index: None }, Retry),
+        (&|| Error::PredecessorFailed { consumer, index: 0 }, Retry),
+        (&|| Error::BatchInterrupted { consumer }, DeadLetter),
+        (&|| Error::NoTransaction { consumer }, Retry),
         (&|| Error::ValueTooLarge { bytes: 5_000_000 }, DeadLetter),
     ];
     for (error, expected) in errors {

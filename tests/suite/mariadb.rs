@@ -1,5 +1,7 @@
 //! Runs the suite on MariaDB or MySQL. Only MariaDB executes `/*M! … */`, and only MySQL executes `/*!80000 … */`.
 
+#[path = "checks/migration_outages.rs"]
+mod migration_outages;
 mod only_galera;
 mod only_mariadb;
 mod only_servers;
@@ -11,6 +13,8 @@ pub(crate) use sqlx::MySql as Db;
 pub(crate) use sqlx::mysql::MySqlDatabaseError as DriverError;
 use suite::harness::After;
 
+/// The SQL file that creates the library's tables.
+pub(crate) const CREATE_TABLES: &str = include_str!("../../idempotent-runtime/migrations/mysql/0001_create_tables.sql");
 /// The `key` column, quoted if necessary.
 pub(crate) const KEY: &str = "`key`";
 /// Sets a lock timeout, as an application might.

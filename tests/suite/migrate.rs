@@ -1,4 +1,4 @@
-//! `migrate` at startup. Upgrades, schemas and foreign tables are tested in `tests/compat`.
+//! `migrate` at startup. Upgrades, schemas and foreign tables are tested in `checks` and in `tests/compat`.
 
 use idempotent_runtime::{Error, Outcome, idempotent, is_transient, migrate};
 use servers::log;

@@ -1,7 +1,11 @@
 //! Runs the suite on PostgreSQL.
 
+#[path = "checks/migration_outages.rs"]
+mod migration_outages;
 mod only_postgres;
 mod only_servers;
+#[path = "checks/schemas.rs"]
+mod schemas;
 #[path = "suite.rs"]
 mod suite;
 
@@ -10,6 +14,9 @@ pub(crate) use sqlx::Postgres as Db;
 pub(crate) use sqlx::postgres::PgDatabaseError as DriverError;
 use suite::harness::After;
 
+/// The SQL file that creates the library's tables.
+pub(crate) const CREATE_TABLES: &str =
+    include_str!("../../idempotent-runtime/migrations/postgres/0001_create_tables.sql");
 /// The `key` column, quoted if necessary.
 pub(crate) const KEY: &str = "key";
 /// Sets a lock timeout, as an application might.

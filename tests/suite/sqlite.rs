@@ -1,6 +1,8 @@
 //! Runs the suite on SQLite.
 
 mod only_sqlite;
+#[path = "checks/result_codes.rs"]
+mod result_codes;
 #[path = "suite.rs"]
 mod suite;
 
@@ -9,6 +11,9 @@ pub(crate) use sqlx::Sqlite as Db;
 pub(crate) use sqlx::sqlite::SqliteError as DriverError;
 use suite::harness::After;
 
+/// The SQL file that creates the library's tables.
+pub(crate) const CREATE_TABLES: &str =
+    include_str!("../../idempotent-runtime/migrations/sqlite/0001_create_tables.sql");
 /// The `key` column, quoted if necessary.
 pub(crate) const KEY: &str = "key";
 /// Sets a lock timeout, as an application might.

@@ -6,6 +6,7 @@ pub(crate) mod batch;
 mod batch_equivalence;
 mod batch_groups;
 pub(crate) mod batch_outages;
+pub(crate) mod checks;
 mod claim_insert;
 mod clock;
 mod consecutive;

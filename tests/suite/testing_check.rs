@@ -195,6 +195,19 @@ async fn changes_that_keep_the_concatenated_values_are_found() {
 }
 
 #[tokio::test]
+async fn changes_are_found_in_other_schemas_and_in_special_tables() {
+    let create = match <crate::Db as sqlx::Database>::NAME {
+        "MySQL" => "CREATE TABLE special (id int, cents int INVISIBLE) /*M! WITH SYSTEM VERSIONING */",
+        "PostgreSQL" => "CREATE SCHEMA pgx; SET search_path = pgx; CREATE UNLOGGED TABLE special (id int, cents int)",
+        _ => "CREATE TABLE special (id int PRIMARY KEY, cents int) WITHOUT ROWID",
+    };
+    let world = World::new().await;
+    world.run(create).await;
+    world.run("INSERT INTO special (id, cents) VALUES (1, 1)").await;
+    assert_change_is_found(&world, "UPDATE special SET cents = 2", "special").await;
+}
+
+#[tokio::test]
 async fn a_dropped_table_is_found() {
     let world = World::new().await;
     world.run("CREATE TABLE dropped (id int)").await;

@@ -1,10 +1,12 @@
 //! What `migrate` says about other storage engines and collations.
 
+use servers::log;
 use sqlx::MySqlPool;
 
 use crate::suite::altered_tables::{
-    CLAIMS, NOT_BYTEWISE, NOT_DURABLE, POSITIONS, assert_no_defect, assert_reported_and_repaired,
+    CLAIMS, NOT_BYTEWISE, NOT_DURABLE, POSITIONS, assert_no_defect, assert_reported_and_repaired, defects,
 };
+use crate::suite::checks::tables;
 use crate::suite::harness::{World, deliver_to};
 
 const TABLES: [&str; 2] = [CLAIMS, POSITIONS];
@@ -31,6 +33,43 @@ async fn a_collation_that_ignores_case_is_reported() {
     }
     for key in ["a".repeat(254) + "B", "a".repeat(254) + "b"] {
         assert!(deliver_to(&world.pool, &key, async |_| Ok(())).await.unwrap().is_processed());
+    }
+}
+
+#[tokio::test]
+async fn each_column_of_a_key_is_reported_and_repaired_to_its_full_length() {
+    let world = World::new().await;
+    for (table, reported) in [(tables::CLAIMS, CLAIMS), (tables::POSITIONS, POSITIONS)] {
+        for (column, length) in table.key.into_iter().zip([128, 128, 255]) {
+            let change = format!("ALTER TABLE {reported} MODIFY `{column}` varchar(9) CHARACTER SET ascii NOT NULL");
+            assert_reported_and_repaired(&world, &change, reported, NOT_BYTEWISE).await;
+            let repaired = format!(
+                "SELECT CAST(character_maximum_length AS SIGNED) FROM information_schema.columns
+                WHERE table_schema = database() AND table_name = '{}' AND column_name = '{column}'",
+                table.name
+            );
+            assert_eq!(world.number(&repaired).await, length, "{change}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn all_defects_are_reported_at_once_and_only_for_their_own_database() {
+    let (world, neighbour) = (World::new().await, World::new().await);
+    for table in TABLES {
+        world.run(&format!("ALTER TABLE {table} ENGINE = MyISAM, CONVERT TO CHARACTER SET ascii")).await;
+    }
+    assert_eq!(defects(&world).await.len(), 4);
+    assert_no_defect(&neighbour, "").await;
+}
+
+/// The last step of an upgrade drops the default of the positions' `token`. The claims keep theirs.
+#[tokio::test]
+async fn only_the_default_that_an_interrupted_upgrade_leaves_resumes_it() {
+    let world = World::new().await;
+    for (table, default, is_resumed) in [(POSITIONS, -1, true), (CLAIMS, -1, false), (POSITIONS, 0, false)] {
+        assert_no_defect(&world, &format!("ALTER TABLE {table} ALTER token SET DEFAULT {default}")).await;
+        assert_eq!(log::has_line(&["upgrading the tables"]), is_resumed, "{table}, {default}");
     }
 }
 

@@ -2,13 +2,15 @@
 
 use std::str::FromStr as _;
 
-use idempotent_runtime::migrate_in;
+use idempotent_runtime::{migrate, migrate_in};
+use servers::log;
 use sqlx::PgPool;
 use sqlx::postgres::PgConnectOptions;
 
 use crate::suite::altered_tables::{
     CLAIMS, NOT_BYTEWISE, NOT_DURABLE, POSITIONS, assert_no_defect, assert_reported_and_repaired,
 };
+use crate::suite::checks::tables::{self, assert_refused};
 use crate::suite::harness::World;
 
 /// Replaces the claims with a local table, whatever `tests/engines` has made of them.
@@ -63,8 +65,18 @@ async fn an_unlogged_partition_behind_a_view_is_reported() {
 async fn a_collation_that_ignores_case_is_reported() {
     let world = world_with_claims("").await;
     world.run("CREATE COLLATION caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false)").await;
-    let change = "ALTER TABLE processed_messages ALTER key TYPE text COLLATE caseless";
-    assert_reported_and_repaired(&world, change, CLAIMS, NOT_BYTEWISE).await;
+    assert_reported_for_each_column(&world, "text COLLATE caseless").await;
+}
+
+async fn assert_reported_for_each_column(world: &World, column_type: &str) {
+    for (table, reported) in [(tables::CLAIMS, CLAIMS), (tables::POSITIONS, POSITIONS)] {
+        // Citus cannot alter the column by which a table is distributed.
+        table.replace(world, table.columns, &table.key).await;
+        for column in table.key {
+            let change = format!("ALTER TABLE {} ALTER {column} TYPE {column_type}", table.name);
+            assert_reported_and_repaired(world, &change, reported, NOT_BYTEWISE).await;
+        }
+    }
 }
 
 #[tokio::test]
@@ -72,10 +84,8 @@ async fn a_type_that_ignores_case_is_reported() {
     let world = world_with_claims("").await;
     world.run("CREATE EXTENSION citext").await;
     world.run("CREATE DOMAIN id AS citext").await;
-    for (table, column) in [(CLAIMS, "sender TYPE citext"), (CLAIMS, "key TYPE id"), (POSITIONS, "entity TYPE citext")]
-    {
-        let change = format!("ALTER TABLE {} ALTER {column}", table.trim_matches('`'));
-        assert_reported_and_repaired(&world, &change, table, NOT_BYTEWISE).await;
+    for column_type in ["citext", "id"] {
+        assert_reported_for_each_column(&world, column_type).await;
     }
     assert_no_defect(&world, "ALTER TABLE processed_messages ALTER value TYPE citext").await;
 }
@@ -112,4 +122,45 @@ async fn harmless_changes_are_not_reported() {
     ] {
         assert_no_defect(&world, change).await;
     }
+}
+
+/// An index on a partitioned table alone is invalid, as is one whose concurrent build has failed.
+#[tokio::test]
+async fn an_invalid_index_does_not_count() {
+    let world = World::new().await;
+    let invalid_indexes = "
+        ALTER TABLE processed_messages RENAME TO original;
+        CREATE TABLE processed_messages (LIKE original) PARTITION BY LIST (consumer);
+        CREATE TABLE leaf PARTITION OF processed_messages DEFAULT;
+        CREATE UNIQUE INDEX ON ONLY processed_messages (consumer, sender, key);
+        CREATE INDEX ON ONLY processed_messages (expires_at)";
+    world.run(invalid_indexes).await;
+    assert_refused(migrate(&world.pool).await, "no primary key", "an invalid key");
+
+    assert_no_defect(&world, "ALTER TABLE processed_messages ADD PRIMARY KEY (key, consumer, sender)").await;
+    let restored = "SELECT count(*) FROM pg_indexes WHERE tablename = 'leaf' AND indexdef LIKE '%(expires_at)'";
+    assert_eq!(world.number(restored).await, 1);
+}
+
+#[tokio::test]
+async fn a_view_needs_no_index_but_must_have_the_current_columns() {
+    let world = world_with_claims("").await;
+    for table in [tables::CLAIMS, tables::POSITIONS] {
+        let name = table.name;
+        let view =
+            |columns| format!("CREATE OR REPLACE VIEW {name} AS SELECT {} FROM old_{name}", tables::quoted(columns));
+        world.run(&format!("ALTER TABLE {name} RENAME TO old_{name}; {}", view(table.format_1))).await;
+        assert_refused(migrate(&world.pool).await, "no primary key", name);
+        assert_no_defect(&world, &view(table.columns)).await;
+        assert!(!log::has_line(&["cannot create the index"]), "{}", log::text());
+    }
+}
+
+#[tokio::test]
+async fn a_dropped_column_does_not_make_format_1_foreign() {
+    let world = world_with_claims("").await;
+    let change =
+        "ALTER TABLE processed_messages DROP token, DROP processed_at; DROP TABLE processed_messages_positions";
+    assert_no_defect(&world, change).await;
+    assert!(world.deliver("m").await.unwrap().is_processed());
 }

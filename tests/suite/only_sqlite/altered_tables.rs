@@ -1,9 +1,11 @@
 //! What `migrate` says about a table that was recreated with other columns.
 
-use crate::suite::altered_tables::{CLAIMS, NOT_BYTEWISE, POSITIONS, assert_no_defect, only_defect};
-use crate::suite::harness::{World, beginning_with};
+use idempotent_runtime::migrate;
 
-const CREATE_TABLES: &str = include_str!("../../../idempotent-runtime/migrations/sqlite/0001_create_tables.sql");
+use crate::CREATE_TABLES;
+use crate::suite::altered_tables::{CLAIMS, NOT_BYTEWISE, POSITIONS, assert_no_defect, only_defect};
+use crate::suite::checks::tables::{self, assert_refused};
+use crate::suite::harness::{World, beginning_with};
 
 async fn world_with(original: &str, replacement: &str) -> World {
     assert!(CREATE_TABLES.contains(original));
@@ -19,6 +21,9 @@ async fn a_key_that_ignores_case_or_leading_zeros_is_reported() {
         ("key          text", "key text COLLATE NOCASE", CLAIMS, "key"),
         ("key          text", "key string", CLAIMS, "key"),
         ("KEY (key, consumer, sender)", "KEY (key, consumer, sender COLLATE nocase)", CLAIMS, "sender"),
+        ("consumer     text", "consumer text COLLATE RTRIM", CLAIMS, "consumer"),
+        ("consumer   text", "consumer integer", POSITIONS, "consumer"),
+        ("sender     text", "sender real", POSITIONS, "sender"),
         ("entity     text", "entity text COLLATE NOCASE", POSITIONS, "entity"),
     ] {
         let repair = only_defect(&world_with(original, replacement).await, table, NOT_BYTEWISE).await;
@@ -46,6 +51,28 @@ async fn a_case_sensitive_like_changes_no_verdict() {
             assert_no_defect(&world, "").await;
         } else {
             only_defect(&world, CLAIMS, NOT_BYTEWISE).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_table_is_recognised_whatever_the_case_of_its_name() {
+    let world = world_with("messages (\n    consumer     text", "MESSAGES (consumer text COLLATE NOCASE").await;
+    only_defect(&world, CLAIMS, NOT_BYTEWISE).await;
+}
+
+/// The upgrade rebuilds both tables.
+#[tokio::test]
+async fn an_upgrade_that_would_lose_the_applications_data_is_refused() {
+    for (old, other) in [(tables::CLAIMS, tables::POSITIONS), (tables::POSITIONS, tables::CLAIMS)] {
+        for (change, obstacle) in [
+            (format!("ALTER TABLE {} ADD note text", other.name), "remove the column note"),
+            (format!("CREATE TABLE notes (id REFERENCES {})", other.name), "remove the foreign key of notes"),
+        ] {
+            let world = World::new().await;
+            old.replace(&world, old.format_1, &old.key).await;
+            world.run(&change).await;
+            assert_refused(migrate(&world.pool).await, obstacle, &change);
         }
     }
 }

@@ -1,10 +1,15 @@
-//! Records the statements that SQLite runs. sqlx's own log lacks those that begin and end a transaction.
+//! Records the statements that SQLite runs, and makes it fail with any code. sqlx's own log lacks the statements that begin and
+//! end a transaction.
+
+mod raise;
 
 use std::ffi::{CStr, c_char, c_int, c_uint, c_void};
 use std::sync::{Mutex, PoisonError};
 use std::{mem, ptr};
 
 use sqlx::SqliteConnection;
+
+pub use self::raise::raise;
 
 const SQLITE_TRACE_STMT: c_uint = 1;
 

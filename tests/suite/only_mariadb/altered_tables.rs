@@ -53,6 +53,19 @@ async fn each_column_of_a_key_is_reported_and_repaired_to_its_full_length() {
     }
 }
 
+/// A number has no collation, and would take the key `01001` for `1001`.
+#[tokio::test]
+async fn a_numeric_column_is_reported_only_if_it_is_part_of_the_key() {
+    let world = World::new().await;
+    for (table, reported, other) in [(tables::CLAIMS, CLAIMS, "entity"), (tables::POSITIONS, POSITIONS, "key")] {
+        assert_no_defect(&world, &format!("ALTER TABLE {reported} ADD `{other}` bigint")).await;
+        for column in table.key {
+            let change = format!("ALTER TABLE {reported} MODIFY `{column}` bigint NOT NULL");
+            assert_reported_and_repaired(&world, &change, reported, NOT_BYTEWISE).await;
+        }
+    }
+}
+
 #[tokio::test]
 async fn all_defects_are_reported_at_once_and_only_for_their_own_database() {
     let (world, neighbour) = (World::new().await, World::new().await);
@@ -98,6 +111,7 @@ async fn harmless_changes_are_not_reported() {
             "DEFAULT CHARACTER SET utf8mb4 COLLATE utf8mb4_unicode_ci",
             "CONVERT TO CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
             "ADD note varchar(9) COLLATE utf8mb4_unicode_ci, ADD INDEX (note)",
+            "MODIFY sender varbinary(128) NOT NULL",
             "PARTITION BY KEY () PARTITIONS 2",
         ] {
             assert_no_defect(&world, &format!("ALTER TABLE {table} {change}")).await;

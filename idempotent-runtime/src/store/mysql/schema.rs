@@ -41,7 +41,8 @@ impl Schema for MySql {
             ') CHARACTER SET ascii COLLATE ascii_bin NOT NULL')
         FROM information_schema.columns
         WHERE table_schema = database() AND table_name IN ('processed_messages', 'processed_messages_positions')
-            AND column_name IN ('consumer', 'sender', 'key', 'entity') AND collation_name NOT LIKE '%bin'";
+            AND column_name IN ('consumer', 'sender', if(table_name = 'processed_messages', 'key', 'entity'))
+            AND coalesce(collation_name NOT LIKE '%bin', data_type NOT LIKE '%binary')";
 
     const CREATE_TABLES: &str = include_str!("../../../migrations/mysql/0001_create_tables.sql");
 

@@ -191,12 +191,14 @@ async fn neighbours_change_no_result_and_are_left_untouched() {
     }
 }
 
+/// Unlike `FOR UPDATE`, a delete that has not committed locks a row in every index.
 async fn lock_neighbours(world: &World) -> Tx<'static> {
     let mut holder = world.pool.begin().await.unwrap();
     for [consumer, sender, name] in neighbours() {
         for (table, column) in [("processed_messages", KEY), ("processed_messages_positions", "entity")] {
             let row = format!("consumer = '{consumer}' AND sender = '{sender}' AND {column} = '{name}'");
-            holder.fetch_one(AssertSqlSafe(format!("SELECT token FROM {table} WHERE {row} FOR UPDATE"))).await.unwrap();
+            let deleted = holder.execute(AssertSqlSafe(format!("DELETE FROM {table} WHERE {row}"))).await.unwrap();
+            assert_eq!(deleted.rows_affected(), 1);
         }
     }
     holder

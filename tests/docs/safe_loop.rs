@@ -1,6 +1,8 @@
 //! The safe loop under "Nested transactions", and the runbook's steps for a loop that was not written that way.
 
-use idempotent_runtime::{Claim, Error, Outcome, dead_letter, deliver, is_transient, join, migrate};
+mod joined;
+
+use idempotent_runtime::{Claim, Outcome, dead_letter, deliver, is_transient, join, migrate};
 use servers::{Database, Server};
 use sqlx::error::DatabaseError;
 use sqlx::{AssertSqlSafe, Executor, Pool, Transaction};

@@ -47,19 +47,22 @@ async fn a_late_message_is_stale() {
 #[tokio::test]
 async fn claim_kept_is_reported_only_after_an_early_commit() {
     let world = World::new().await;
+    // The rival is an offset that another delivery applies once the transaction has ended.
     let cases = [
-        (1, "COMMIT", true, true),
-        (3, "COMMIT", false, false),
-        (4, "ROLLBACK", true, false),
-        (6, "ROLLBACK", false, false),
+        (1, "COMMIT", Some(2), true),
+        (3, "COMMIT", None, false),
+        (4, "ROLLBACK", Some(5), false),
+        (6, "ROLLBACK", None, false),
+        (7, "ROLLBACK", Some(7), false),
+        (8, "ROLLBACK", Some(8), true),
     ];
     for entity in ["alone", "joined"] {
-        for (offset, end, overtaken, succeeds) in cases {
+        for (offset, end, rival, succeeds) in cases {
             let claim = Claim::in_sequence("tests.early", entity, offset).unwrap();
             let body = async |tx: &mut Transaction<'_, Db>| {
                 tx.execute(end).await?;
-                if overtaken {
-                    let next = Claim::in_sequence("tests.early", entity, offset + 1)?;
+                if let Some(rival) = rival {
+                    let next = Claim::in_sequence("tests.early", entity, rival)?;
                     deliver(&world.pool, &next, async |tx| record(tx, "next").await).await?;
                 }
                 if succeeds { Ok(()) } else { Err(sqlx::Error::RowNotFound) }

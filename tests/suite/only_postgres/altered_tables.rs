@@ -14,7 +14,7 @@ use crate::suite::checks::tables::{self, assert_refused};
 use crate::suite::harness::World;
 
 /// Replaces the claims with a local table, whatever `tests/engines` has made of them.
-async fn world_with_claims(definition: &str) -> World {
+pub(super) async fn world_with_claims(definition: &str) -> World {
     let world = World::new().await;
     world.run(&format!("CREATE TABLE copy (LIKE processed_messages INCLUDING ALL) {definition}")).await;
     world.run("DROP TABLE processed_messages").await;

@@ -1,6 +1,6 @@
 //! `ties`, `consecutive_from` and `fingerprint`: what happens to a message whose entity or key has been seen.
 
-use idempotent_runtime::{Ties, idempotent};
+use idempotent_runtime::{Outcome, Ties, deliver_each, idempotent};
 use sqlx::Transaction;
 
 use super::paths::{PATHS, Path};
@@ -60,6 +60,17 @@ async fn a_tie_with_the_stored_number_has_the_same_outcome_on_every_path() {
                 assert_eq!(path.deliver(&world, &claim).await, expected, "{claim:?}");
             }
         }
+    }
+}
+
+#[tokio::test]
+async fn each_message_of_one_call_follows_its_own_rule_for_ties() {
+    let world = World::new().await;
+    for (first, second, expected) in [(Ties::Skip, Ties::Run, "processed"), (Ties::Run, Ties::Skip, "stale")] {
+        let tie = |key, ties| (claim(key).sender(expected).sequence("order", 5).ties(ties), ());
+        let messages = vec![tie("a", first), tie("b", second)];
+        let batch = deliver_each(&world.pool, messages, async |_, _| sqlx::Result::<()>::Ok(())).await.unwrap();
+        assert_eq!(batch.outcomes.iter().map(Outcome::as_str).collect::<Vec<_>>(), ["processed", expected]);
     }
 }
 

@@ -174,6 +174,28 @@ async fn the_time_in_a_queue_is_limited_to_the_wait_plus_the_acquire_timeout() {
     assert_eq!(start.elapsed().as_secs(), 107);
 }
 
+/// A delivery that is not queued behind the first goes on to wait for a connection.
+#[tokio::test]
+async fn only_deliveries_of_one_message_or_entity_share_a_queue() {
+    let world = World::with(PoolOptions::new().max_connections(1)).await;
+    let _only_connection = world.pool.acquire().await.unwrap();
+    let keyed = |[consumer, sender, key]: [&'static str; 3]| Claim::new(consumer, key).unwrap().sender(sender);
+    let sequenced = |[consumer, sender, entity]: [&'static str; 3]| {
+        Claim::new(consumer, "m").unwrap().sender(sender).sequence(entity, 1)
+    };
+    pause();
+    for message in [keyed, sequenced] {
+        let delivery = async |parts| deliver(&world.pool, &message(parts), async |_| Ok(())).await;
+        let mut first = Box::pin(delivery(["a", "a", "a"]));
+        assert!(first.as_mut().now_or_never().is_none());
+        assert_is_in_progress(delivery(["a", "a", "a"]).await);
+        for other in [["b", "a", "a"], ["a", "b", "a"], ["a", "a", "b"]] {
+            let result = delivery(other).await;
+            assert!(matches!(result, Err(sqlx::Error::PoolTimedOut)), "{other:?}: {result:?}");
+        }
+    }
+}
+
 #[tokio::test]
 async fn the_longest_wait_is_valid_on_every_path() {
     let world = World::new().await;

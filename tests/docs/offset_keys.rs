@@ -66,7 +66,7 @@ async fn only_an_id_in_the_body_recognises_a_producers_retry() {
 
     let page = page("keys");
     let row = section(&page, "Choose a key").lines().find(|line| line.contains("#stream-offsets")).unwrap();
-    let key = code_spans(row).find_map(|code| code.strip_prefix("key = ")).unwrap().trim_matches('"');
+    let key = code_spans(row).find_map(|code| code.strip_prefix("key = ")).unwrap().split('"').nth(1).unwrap();
     for (offset, runs) in [("7", true), ("8", false)] {
         let key = key.replace("{record.event_id}", "evt_1").replace("{record.offset}", offset);
         assert!(!key.contains('{'), "{key}");

@@ -8,7 +8,7 @@ use std::{env, fs};
 
 use crate::Result;
 
-const RELEASE: &str = "92d6c80";
+const RELEASE: &str = "a58399a";
 const SOURCES: &str = env!("CARGO_MANIFEST_DIR");
 
 pub(crate) fn target_directory() -> Result<PathBuf> {

@@ -210,7 +210,12 @@ impl Claim {
 
     /// Returns a UUID that is the same on every delivery of this message, to send to other services.
     ///
-    /// Use a different `purpose` for each call that one handler makes.
+    /// It is derived from the consumer, the sender, the key and `purpose`. Without a key, the entity and the number take
+    /// its place. Use a different `purpose` for each call that one handler makes.
+    ///
+    /// Every attempt must send the same request under it, with no generated id, random value or current time. The UUID
+    /// does not depend on the database or the schema, so if a tenant is not the sender, put the tenant in `purpose`.
+    /// Read [the guide](crate::guide::services#pass-a-key-to-the-other-service) before you change a deployed `purpose`.
     #[must_use]
     pub fn idempotency_key(&self, purpose: &str) -> String {
         let mut hasher = Sha256::new();

@@ -1,6 +1,7 @@
 //! Runs the guide's handlers under the restricted account, with one module for each page.
 
 mod batches;
+mod services;
 
 mod transactions {
     use crate::fixture::Fixture;
@@ -160,58 +161,6 @@ mod order {
             assert!(on_record(&db.app, &record).await.unwrap().is_processed());
             assert_eq!(db.count("payments").await, payments);
         }
-    }
-}
-
-mod services {
-    use std::sync::Mutex;
-
-    use crate::fixture::Fixture;
-
-    include_page!("services");
-
-    /// Records the keys that it receives, and loses its first reply.
-    #[derive(Default)]
-    struct PaymentApi {
-        keys: Mutex<Vec<String>>,
-    }
-
-    impl PaymentApi {
-        async fn charge(&self, _order: &str, key: &str) -> anyhow::Result<String> {
-            tokio::task::yield_now().await;
-            let mut keys = self.keys.lock().unwrap();
-            keys.push(key.to_owned());
-            anyhow::ensure!(keys.len() > 1, "timed out");
-            Ok("ch_1".to_owned())
-        }
-    }
-
-    #[tokio::test]
-    async fn a_retry_sends_the_same_idempotency_key() {
-        let db = Fixture::new().await;
-        db.execute("INSERT INTO orders (id) VALUES ('7')").await;
-        let api = PaymentApi::default();
-        charge_order(&db.app, "7", &api).await.unwrap_err();
-        charge_order(&db.app, "7", &api).await.unwrap();
-
-        let keys = api.keys.into_inner().unwrap();
-        assert_eq!(keys[0], keys[1]);
-        assert_eq!(db.count("orders WHERE charge = 'ch_1'").await, 1);
-    }
-
-    /// Why the runbook rules such a rerun out: the service cannot tell it from a retry.
-    #[tokio::test]
-    async fn a_rerun_sends_the_key_of_the_first_run() {
-        let db = Fixture::new().await;
-        let api = PaymentApi::default();
-        charge_order(&db.app, "evt_123", &api).await.unwrap_err();
-        charge_order(&db.app, "evt_123", &api).await.unwrap();
-
-        let [_, delete_claim] = crate::runbook::rerun::statements();
-        db.execute(&delete_claim.replace("billing.grant_credit", "tests.charge_order").replace("stripe", "")).await;
-        assert!(charge_order(&db.app, "evt_123", &api).await.unwrap().is_processed());
-        let keys = api.keys.into_inner().unwrap();
-        assert_eq!(keys[1], keys[2]);
     }
 }
 

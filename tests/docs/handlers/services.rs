@@ -1,0 +1,184 @@
+//! Handlers that pass a key to another service.
+
+use std::collections::HashMap;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+
+use idempotent_runtime::{deliver, migrate_in};
+use sqlx::PgConnection;
+
+use crate::fixture::{Fixture, recipe};
+
+include_page!("services");
+
+/// Returns a key's first answer, and refuses another request under that key.
+#[derive(Default)]
+struct PaymentApi {
+    by_key: Mutex<HashMap<String, Charge>>,
+    loses_next_reply: AtomicBool,
+}
+
+struct Charge {
+    request: String,
+    answer: String,
+}
+
+impl PaymentApi {
+    fn losing_its_first_reply() -> Self {
+        Self { loses_next_reply: true.into(), ..Self::default() }
+    }
+
+    async fn charge(&self, request: &str, key: &str) -> anyhow::Result<String> {
+        tokio::task::yield_now().await;
+        let mut by_key = self.by_key.lock().unwrap();
+        let new = Charge { request: request.to_owned(), answer: format!("ch_{}", by_key.len() + 1) };
+        let first = by_key.entry(key.to_owned()).or_insert(new);
+        anyhow::ensure!(first.request == request, "the request has changed");
+        anyhow::ensure!(!self.loses_next_reply.swap(false, Ordering::Relaxed), "timed out");
+        Ok(first.answer.clone())
+    }
+
+    /// Returns the request of each charge that was made.
+    fn charges(&self) -> Vec<String> {
+        self.by_key.lock().unwrap().values().map(|charge| charge.request.clone()).collect()
+    }
+}
+
+#[tokio::test]
+async fn a_retry_sends_the_same_idempotency_key() {
+    let db = Fixture::new().await;
+    db.execute("INSERT INTO orders (id) VALUES ('7')").await;
+    let api = PaymentApi::losing_its_first_reply();
+    charge_order(&db.app, "7", &api).await.unwrap_err();
+    charge_order(&db.app, "7", &api).await.unwrap();
+
+    assert_eq!(api.charges(), ["7"]);
+    assert_eq!(db.count("orders WHERE charge = 'ch_1'").await, 1);
+}
+
+/// Why the runbook rules such a rerun out: the service cannot tell it from a retry.
+#[tokio::test]
+async fn a_rerun_sends_the_key_of_the_first_run() {
+    let db = Fixture::new().await;
+    let api = PaymentApi::default();
+    charge_order(&db.app, "evt_123", &api).await.unwrap();
+
+    let [_, delete_claim] = crate::runbook::rerun::statements();
+    db.execute(&delete_claim.replace("billing.grant_credit", "tests.charge_order").replace("stripe", "")).await;
+    assert!(charge_order(&db.app, "evt_123", &api).await.unwrap().is_processed());
+    assert_eq!(api.charges(), ["evt_123"]);
+}
+
+#[idempotent(key = "{event}")]
+async fn send_generated_id(
+    tx: &mut PgTransaction<'_>,
+    #[claim] claim: &Claim,
+    event: &str,
+    api: &PaymentApi,
+) -> anyhow::Result<String> {
+    let insert = "INSERT INTO payments (cents) VALUES (500) RETURNING id";
+    let id: i64 = sqlx::query_scalar(insert).fetch_one(&mut **tx).await?;
+    api.charge(&id.to_string(), &claim.idempotency_key("charge")).await
+}
+
+#[tokio::test]
+async fn a_generated_id_has_every_retry_refused_and_leaves_the_charge() {
+    let db = Fixture::new().await;
+    let api = PaymentApi::losing_its_first_reply();
+    for expected in ["timed out", "the request has changed", "the request has changed"] {
+        assert_eq!(send_generated_id(&db.app, "evt_1", &api).await.unwrap_err().to_string(), expected);
+    }
+    assert_eq!((api.charges().len(), db.count("payments").await), (1, 0));
+}
+
+#[idempotent(key = "{event}")]
+async fn send_derived_id(
+    tx: &mut PgTransaction<'_>,
+    #[claim] claim: &Claim,
+    event: &str,
+    api: &PaymentApi,
+) -> anyhow::Result<String> {
+    let id = claim.idempotency_key("payment-id");
+    sqlx::query("INSERT INTO orders (id) VALUES ($1)").bind(&id).execute(&mut **tx).await?;
+    api.charge(&id, &claim.idempotency_key("charge")).await
+}
+
+#[tokio::test]
+async fn an_id_from_a_second_key_is_the_same_on_both_sides_after_a_retry() {
+    let db = Fixture::new().await;
+    let api = PaymentApi::losing_its_first_reply();
+    send_derived_id(&db.app, "evt_1", &api).await.unwrap_err();
+    send_derived_id(&db.app, "evt_1", &api).await.unwrap();
+
+    let stored: String = sqlx::query_scalar("SELECT id FROM orders").fetch_one(&db.app).await.unwrap();
+    assert_eq!(api.charges(), [stored]);
+}
+
+#[idempotent(key = "{order}")]
+async fn charge_for(
+    _tx: &mut PgTransaction<'_>,
+    #[claim] claim: &Claim,
+    order: &str,
+    purpose: &str,
+    api: &PaymentApi,
+) -> anyhow::Result<String> {
+    api.charge(order, &claim.idempotency_key(purpose)).await
+}
+
+#[tokio::test]
+async fn tenants_with_their_own_tables_share_a_charge_unless_the_purpose_names_them() {
+    let db = Fixture::new().await;
+    let (shared, separate) = (PaymentApi::default(), PaymentApi::default());
+    for tenant in ["tenant_a", "tenant_b"] {
+        migrate_in(&db.owner, tenant).await.unwrap();
+        db.execute(&recipe("tenants", "Tables in each schema", 0).replace("tenant_a", tenant)).await;
+        let pool = db.app_with_path(tenant);
+        assert!(charge_for(&pool, "1", "charge", &shared).await.unwrap().is_processed());
+        assert!(charge_for(&pool, "2", &format!("charge:{tenant}"), &separate).await.unwrap().is_processed());
+    }
+    assert_eq!(shared.charges(), ["1"]);
+    assert_eq!(separate.charges(), ["2", "2"]);
+}
+
+#[tokio::test]
+async fn a_new_purpose_charges_a_failed_message_again() {
+    let db = Fixture::new().await;
+    let api = PaymentApi::losing_its_first_reply();
+    charge_for(&db.app, "1", "charge", &api).await.unwrap_err();
+    charge_for(&db.app, "1", "charge:tenant_a", &api).await.unwrap();
+    assert_eq!(api.charges(), ["1", "1"]);
+}
+
+/// Exchanges the stored token for the next one. `valid` is the only token that the other service accepts.
+async fn rotate_token(connection: &mut PgConnection, valid: &AtomicI64) -> anyhow::Result<()> {
+    let token: i64 = sqlx::query_scalar("SELECT token FROM tokens").fetch_one(&mut *connection).await?;
+    anyhow::ensure!(token == valid.load(Ordering::Relaxed), "the token was used");
+    valid.store(token + 1, Ordering::Relaxed);
+    sqlx::query("UPDATE tokens SET token = $1").bind(token + 1).execute(connection).await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_single_use_token_survives_a_failure_only_if_it_is_committed_before_the_call() {
+    for (is_before_the_call, retry) in [(false, "the token was used"), (true, "processed")] {
+        let db = Fixture::new().await;
+        db.execute("CREATE TABLE tokens AS SELECT 0::bigint AS token; GRANT SELECT, UPDATE ON tokens TO app").await;
+        let (api, valid) = (PaymentApi::losing_its_first_reply(), AtomicI64::new(0));
+        let claim = Claim::new("oauth", "7").unwrap();
+        for expected in ["timed out", retry] {
+            if is_before_the_call {
+                rotate_token(&mut db.app.acquire().await.unwrap(), &valid).await.unwrap();
+            }
+            let delivery = deliver(&db.app, &claim, async |tx| {
+                if !is_before_the_call {
+                    rotate_token(tx, &valid).await?;
+                }
+                api.charge("7", &claim.idempotency_key("charge")).await
+            });
+            match delivery.await {
+                Ok(outcome) => assert_eq!(outcome.as_str(), expected),
+                Err(error) => assert_eq!(error.to_string(), expected),
+            }
+        }
+    }
+}

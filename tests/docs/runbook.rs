@@ -4,10 +4,10 @@ mod convert;
 pub(crate) mod erase;
 mod hidden_tables;
 mod late_writes;
+mod lost_transaction;
 mod other_rows;
 pub(crate) mod rerun;
 mod rerun_joined;
-mod restarted;
 mod tenant_in_both_sets;
 
 use std::collections::BTreeSet;

@@ -1,8 +1,8 @@
-//! The safe loop under "Nested transactions", and the runbook's steps for a loop that was not written that way.
+//! The safe loop under "Nested transactions".
 
 mod joined;
 
-use idempotent_runtime::{Claim, Outcome, dead_letter, deliver, is_transient, join, migrate};
+use idempotent_runtime::{Claim, Outcome, dead_letter, deliver, is_transient, migrate};
 use servers::{Database, Server};
 use sqlx::error::DatabaseError;
 use sqlx::{AssertSqlSafe, Executor, Pool, Transaction};
@@ -141,31 +141,6 @@ mod postgres {
 
         assert!(pay_out(&pool, "1").await.unwrap().is_processed());
         assert_eq!(payments(&pool).await, [1, 1, 0, 1]);
-    }
-
-    #[tokio::test]
-    async fn a_dead_letter_runs_again_after_its_unclaimed_writes_are_undone() {
-        let server = Server::own_postgres().await;
-        let database = server.database().await;
-        let pool = open_bank(&database).await;
-        let (payout, fee) = (Claim::new("payout", 1).unwrap(), Claim::new("fee", 1).unwrap());
-        let pay = async |tx: &mut PgTransaction<'_>| {
-            let mut nested = tx.begin().await?;
-            credit(&mut nested, 1).await?;
-            join(&mut nested, &fee, async |tx| credit(tx, 2).await).await?;
-            nested.commit().await
-        };
-        let careless = deliver(&pool, &payout, async |tx| {
-            let _ = credit(tx, 3).await;
-            while pay(tx).await.is_err() {}
-            Ok::<_, sqlx::Error>(())
-        });
-        assert_eq!(Disposition::of(&careless.await.unwrap_err()), Disposition::DeadLetter);
-        assert_eq!(payments(&pool).await, [1, 1, 0, 0]);
-
-        pool.execute("UPDATE accounts SET payments = 0 WHERE id = 1").await.unwrap();
-        assert!(deliver(&pool, &payout, pay).await.unwrap().is_processed());
-        assert_eq!(payments(&pool).await, [1, 1, 0, 0]);
     }
 }
 

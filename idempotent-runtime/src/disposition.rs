@@ -27,14 +27,14 @@ impl Disposition {
     /// - [`TransactionLost`](Error::TransactionLost), if the claim was kept, or if the handler returned `Ok` and its later
     ///   writes [may have committed](crate::guide::errors#writes-after-the-transaction-has-ended). Pass the error that the
     ///   call returned, because the variant that [`Error::find`] takes out of it does not always say so;
-    /// - [`sqlx::Error::Encode`] for a bound value, and [`sqlx::Error::Decode`], unless `#[error(transparent)]` hides
-    ///   the variant;
+    /// - [`sqlx::Error::Encode`] for a bound value, and [`sqlx::Error::Decode`], unless `#[error(transparent)]`, a `Box`
+    ///   or an `Arc` hides the variant;
     /// - values that the database rejects with one of the codes below.
     ///
     /// | the value | PostgreSQL | MySQL, MariaDB | SQLite |
     /// |---|---|---|---|
     /// | is too long | 22001; 54000 with an index name | 1406 | `TOOBIG` |
-    /// | is malformed for its type | 22007, 22008, 22009, 22021, 22P02, 22P05 | 1366, 3140 | `MISMATCH`, `CONSTRAINT_DATATYPE` |
+    /// | is malformed for its type | 22007, 22008, 22009, 22021, 22P02, 22P05 | 1366, 3140, 3988 | `MISMATCH`, `CONSTRAINT_DATATYPE` |
     /// | fails a `CHECK` | 23514 with a constraint name | 3819, 4025 | `CONSTRAINT_CHECK` |
     ///
     /// Everything else is [`Retry`](Self::Retry), so that an outage or a missing column does not drain a queue into its

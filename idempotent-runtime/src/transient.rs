@@ -27,6 +27,7 @@ use crate::store::errors::{Fault, fault};
 /// |---|---|---|---|
 /// | deadlock, serialization failure | 40001, 40P01 | 1020, 1213, 3058, 3101 | |
 /// | lock timeout | 55P03 | 1205, 3572 | `BUSY`, `LOCKED`, `PROTOCOL` |
+/// | table altered after the transaction's first read | | 1412 | |
 /// | statement timed out or was cancelled | 57014 | 1317, 1969, 3024 | |
 /// | read-only, as after a failover | 25006 | 1290, 1792, 1836 | `READONLY` |
 /// | shutting down or not ready | 57P01, 57P02, 57P03 | 1047, 1053, 3032 | |

@@ -46,20 +46,38 @@ const STATEMENTS: [(&str, Disposition); 9] = [
     ("nonsense", Retry),
 ];
 
-#[tokio::test]
-async fn database_errors_are_classified_in_any_wrapper() {
+async fn world_with_tables() -> World {
     let world = World::new().await;
     world.run("CREATE TABLE parents (id integer PRIMARY KEY)").await;
     world.run("INSERT INTO parents VALUES (1)").await;
     let children = "parent integer NOT NULL, cents int CHECK (cents > 0), FOREIGN KEY (parent) REFERENCES parents (id)";
     world.run(&format!("CREATE TABLE children ({children})")).await;
     world.run(crate::ERROR_TABLES).await;
+    world
+}
+
+#[tokio::test]
+async fn database_errors_are_classified_in_any_wrapper() {
+    let world = world_with_tables().await;
     for (statement, expected) in STATEMENTS.iter().chain(crate::ERRORS) {
         for (index, wrap) in WRAPPERS.iter().enumerate() {
             let error = world.pool.execute(AssertSqlSafe(*statement)).await.expect_err(statement);
             let text = format!("{statement}: {error:?} in wrapper {index}");
             assert_eq!(Disposition::of(&*wrap(error)), *expected, "{text}");
         }
+    }
+}
+
+/// A server can report a bound value with another code than the same value in a literal.
+#[tokio::test]
+async fn rejected_values_are_classified_when_they_are_bound() {
+    let world = world_with_tables().await;
+    for &(statement, value, expected) in crate::BOUND_ERRORS {
+        let insert = sqlx::query(statement).bind(value);
+        let delivery = deliver_to(&world.pool, "m", async |tx| insert.execute(&mut **tx).await.map(drop));
+        let error = delivery.await.expect_err(statement);
+        assert!(error.as_database_error().is_some(), "{statement} with {value:?}: {error:?}");
+        assert_eq!(Disposition::of(&error), expected, "{statement} with {value:?}: {error:?}");
     }
 }
 

@@ -58,8 +58,21 @@ pub(crate) const ERRORS: &[(&str, Disposition)] = &[
     ("DO $$ BEGIN RAISE 'value too long' USING ERRCODE = '40P01'; END $$", Retry),
     ("DO $$ BEGIN RAISE 'value too long' USING ERRCODE = '40001'; END $$", Retry),
 ];
-/// Creates the tables that `ERRORS` needs.
+/// Like `ERRORS`, with a value to bind to each statement.
+pub(crate) const BOUND_ERRORS: &[(&str, &str, Disposition)] = &[
+    ("INSERT INTO parents VALUES ($1::int)", "text", DeadLetter),
+    ("INSERT INTO children VALUES (1, $1::int)", "-1", DeadLetter),
+    ("INSERT INTO narrow VALUES ($1)", "too long", DeadLetter),
+    ("INSERT INTO narrow VALUES ($1)", "\0", DeadLetter),
+    ("SELECT $1::date", "soon", DeadLetter),
+    ("SELECT $1::date", "2026-02-30", DeadLetter),
+    ("SELECT $1::jsonb", "{", DeadLetter),
+    ("SELECT $1::jsonb", r#""\u0000""#, DeadLetter),
+    ("INSERT INTO parents VALUES ($1::int)", "2147483648", Retry),
+];
+/// Creates the tables that `ERRORS` and `BOUND_ERRORS` need.
 pub(crate) const ERROR_TABLES: &str = "
+    CREATE TABLE narrow (name varchar(4));
     CREATE TABLE partitioned (id int) PARTITION BY RANGE (id);
     CREATE TABLE indexed (name text PRIMARY KEY);
     CREATE SEQUENCE exhausted MAXVALUE 2;

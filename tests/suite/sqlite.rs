@@ -40,7 +40,15 @@ pub(crate) const ERRORS: &[(&str, Disposition)] = &[
     ("DELETE FROM parents", Retry),
     ("PRAGMA query_only = 1; DELETE FROM exhausted", Retry),
 ];
-/// Creates the tables that `ERRORS` needs.
+/// Like `ERRORS`, with a value to bind to each statement.
+pub(crate) const BOUND_ERRORS: &[(&str, &str, Disposition)] = &[
+    ("INSERT INTO parents VALUES (?)", "text", DeadLetter),
+    ("INSERT INTO children VALUES (1, ?)", "-1", DeadLetter),
+    ("INSERT INTO typed VALUES (?)", "text", DeadLetter),
+    ("SELECT zeroblob(?)", "3000000000", DeadLetter),
+    ("INSERT INTO parents VALUES (?)", "1", Retry),
+];
+/// Creates the tables that `ERRORS` and `BOUND_ERRORS` need.
 pub(crate) const ERROR_TABLES: &str = "
     CREATE TABLE typed (id int CONSTRAINT [database is locked] CHECK (id > 0)) STRICT;
     CREATE TABLE exhausted (id integer PRIMARY KEY AUTOINCREMENT);

@@ -5,6 +5,7 @@ mod batch_turns;
 mod batches;
 mod commit;
 mod durability;
+mod error_numbers;
 mod gap_locks;
 mod hung_duplicate;
 mod lock_order;

@@ -32,15 +32,16 @@ impl ErrorCodes for sqlx::MySql {
     fn fault(error: &dyn DatabaseError) -> Option<Fault> {
         // ER_TRUNCATED_WRONG_VALUE (1292) is left out: MySQL also raises it for unrelated rows when a statement compares
         // a text column with a number. So is WARN_DATA_TRUNCATED (1265), which also reports an unknown enum label.
-        const INVALID_VALUE: [u16; 4] = [
+        const INVALID_VALUE: [u16; 5] = [
             1366, // ER_TRUNCATED_WRONG_VALUE_FOR_FIELD
             1406, // ER_DATA_TOO_LONG
             3140, // ER_INVALID_JSON_TEXT
             3819, // ER_CHECK_CONSTRAINT_VIOLATED
+            3988, // ER_IMPOSSIBLE_STRING_CONVERSION (MySQL), in place of 1366 for a bound value
         ];
         // MySQL uses this number for an unrelated error with a different SQLSTATE.
         const MARIADB_CONSTRAINT_FAILED: u16 = 4025;
-        const TRANSIENT: [u16; 26] = [
+        const TRANSIENT: [u16; 27] = [
             1020, // ER_CHECKREAD
             1040, // ER_CON_COUNT_ERROR
             1047, // ER_UNKNOWN_COM_ERROR, from a Galera node that is not ready
@@ -56,6 +57,7 @@ impl ErrorCodes for sqlx::MySql {
             1226, // ER_USER_LIMIT_REACHED
             1290, // ER_OPTION_PREVENTS_STATEMENT, for `read_only`
             1317, // ER_QUERY_INTERRUPTED
+            1412, // ER_TABLE_DEF_CHANGED
             1792, // ER_CANT_EXECUTE_IN_READ_ONLY_TRANSACTION
             1836, // ER_READ_ONLY_MODE
             1927, // ER_CONNECTION_KILLED (MariaDB)

@@ -17,6 +17,8 @@ const NUMBERS: &[(&[u16], Advice, ErrorClass)] = &[
     (&[1020, 1213], TRANSIENT, Conflict),
     (&[3058, 3101], TRANSIENT, Unknown),
     (&[1205, 3572], TRANSIENT, Busy),
+    // A table that was altered after the transaction's snapshot.
+    (&[1412], TRANSIENT, Unknown),
     // Cancelled statements.
     (&[1317, 1969, 3024], TRANSIENT, Unknown),
     // Servers that are read-only, not ready or full.
@@ -26,12 +28,12 @@ const NUMBERS: &[(&[u16], Advice, ErrorClass)] = &[
     // Lost connections.
     (&[1152, 1158, 1159, 1160, 1161, 1927, 3169, 4031], TRANSIENT, Unknown),
     // Rejected values, rows and statements.
-    (&[1366, 1406, 3140, 3819], REJECTED, Unknown),
+    (&[1366, 1406, 3140, 3819, 3988], REJECTED, Unknown),
     (&[1062], LASTING, UniqueViolation),
     (&[1644], LASTING, RowRejected),
     (&[1054, 1146, 1176], LASTING, MissingTable),
-    // Errors that a valid message can get: NOT NULL, overflow, enum labels, comparisons, foreign keys and partitions.
-    (&[1048, 1364, 1264, 1690, 1265, 1292, 1451, 1452, 1526], LASTING, Unknown),
+    // Errors that a valid message can get: NOT NULL, overflow, enum labels, comparisons, stored JSON, foreign keys and partitions.
+    (&[1048, 1364, 1264, 1690, 1265, 1267, 1292, 3141, 1451, 1452, 1526], LASTING, Unknown),
     // Missing rights, existing objects, bad syntax, a full table, a failed commit and a missing savepoint.
     (&[1044, 1045, 1142, 1050, 1060, 1061, 1064, 1114, 1180, 1305], LASTING, Unknown),
 ];

@@ -57,6 +57,62 @@ async fn events_with_and_without_an_account_each_have_one_effect() {
     assert_eq!(db.count("payments").await, 3);
 }
 
+/// A calendar entry, or with a date, one occurrence of it.
+struct Entry {
+    uid: &'static str,
+    date: Option<String>,
+}
+
+impl Entry {
+    fn date_or_series(&self) -> &str {
+        self.date.as_deref().unwrap_or("series")
+    }
+}
+
+#[allow(deprecated, reason = "this is the mistake that the warning is about")]
+#[idempotent(sequence(entity = "{entry.uid}/{entry.date.as_deref().unwrap_or_default()}", number = "version"))]
+async fn with_blank_default(_tx: &mut PgTransaction<'_>, entry: &Entry, version: i64) -> sqlx::Result<()> {
+    Ok(())
+}
+
+#[idempotent(sequence(entity = "{entry.uid}/{entry.date_or_series()}", number = "version"))]
+async fn with_fixed_name(_tx: &mut PgTransaction<'_>, entry: &Entry, version: i64) -> sqlx::Result<()> {
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_blank_default_fails_and_a_fixed_name_replaces_it_without_repeating_a_message() {
+    let db = Fixture::new().await;
+    let (series, occurrence) = (Entry { uid: "a", date: None }, Entry { uid: "a", date: Some("1/2".to_owned()) });
+    assert!(with_blank_default(&db.app, &occurrence, 1).await.unwrap().is_processed());
+    let error = with_blank_default(&db.app, &series, 1).await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+
+    // The second handler stands for the next version of the first.
+    db.execute("UPDATE processed_messages_positions SET consumer = 'tests.with_fixed_name'").await;
+    for (entry, expected) in [(&occurrence, "stale"), (&series, "processed"), (&series, "stale")] {
+        assert_eq!(with_fixed_name(&db.app, entry, 1).await.unwrap().as_str(), expected);
+    }
+}
+
+#[allow(deprecated, reason = "a deployed handler keeps its default")]
+#[idempotent(consumer = "parcels", key = "{order}/{part.unwrap_or_default()}")]
+async fn with_numeric_default(_tx: &mut PgTransaction<'_>, order: &str, part: Option<u8>) -> sqlx::Result<()> {
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_numeric_default_works_and_replacing_it_repeats_a_message() {
+    let db = Fixture::new().await;
+    for expected in [Outcome::Processed(()), Outcome::Duplicate] {
+        assert_eq!(with_numeric_default(&db.app, "a", None).await.unwrap(), expected);
+    }
+    for (default, expected) in [("0", Outcome::Duplicate), ("whole", Outcome::Processed(()))] {
+        let claim = Claim::new("parcels", Template::new("{order}/{part}", &[&"a", &default]).unwrap()).unwrap();
+        assert_eq!(deliver(&db.app, &claim, async |_| Ok::<_, sqlx::Error>(())).await.unwrap(), expected);
+    }
+}
+
 #[derive(idempotent_runtime::KeyPart)]
 struct OrderId(u64);
 

@@ -166,7 +166,10 @@ fn default_in_key(options: &Options) -> Vec<Warning<'static>> {
             "`{}` is the same for every message that lacks the value, so unrelated messages can be skipped as \
              duplicates of each other. If every valid message has the value, remove `.unwrap_or_default()`: a template \
              accepts an `Option`, and a message without it then fails with `Error::MissingKey`. If the value is \
-             optional by design, and the other fields tell such messages apart, the default is right",
+             optional by design, and the other fields tell such messages apart, give them a fixed name that no real \
+             value has, from a parameter or a method: the default of text is blank, and fails with \
+             `Error::MissingKey` too. But if the handler is deployed, keep a default that is not blank, such as a \
+             number's 0, or old messages run again (see `idempotent_runtime::guide::changing`)",
             field.source
         );
         Warning { rule: "default_in_key", span: field.span, message, condition: Condition::Always }

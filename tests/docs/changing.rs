@@ -6,6 +6,7 @@ mod add_sequence;
 mod key_change;
 mod missing_claims;
 mod missing_sender;
+mod numeric_column;
 mod rebuild;
 mod sequence;
 mod shared_name;

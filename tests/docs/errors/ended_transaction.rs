@@ -112,3 +112,19 @@ async fn nothing_commits_after_a_rollback_among_plain_statements_on_mariadb() {
     assert_lost(&delivery.await.unwrap_err(), Disposition::Retry);
     assert_eq!(service.effects().await, 0);
 }
+
+#[tokio::test]
+async fn a_commit_or_ddl_after_that_rollback_keeps_the_write_on_mariadb() {
+    for statement in ["COMMIT", "CREATE TABLE IF NOT EXISTS made (id integer)"] {
+        let service = Service::<MySql>::new(Database::mariadb().await).await;
+        for attempt in 1..=2 {
+            let delivery = deliver(&service.pool, &service.claim, async |tx| {
+                tx.execute("ROLLBACK").await?;
+                tx.execute(WRITE).await?;
+                tx.execute(statement).await
+            });
+            assert_lost(&delivery.await.unwrap_err(), Disposition::Retry);
+            assert_eq!(service.effects().await, attempt, "{statement}");
+        }
+    }
+}

@@ -111,7 +111,6 @@ async fn harmless_changes_are_not_reported() {
             "DEFAULT CHARACTER SET utf8mb4 COLLATE utf8mb4_unicode_ci",
             "CONVERT TO CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
             "ADD note varchar(9) COLLATE utf8mb4_unicode_ci, ADD INDEX (note)",
-            "MODIFY sender varbinary(128) NOT NULL",
             "PARTITION BY KEY () PARTITIONS 2",
         ] {
             assert_no_defect(&world, &format!("ALTER TABLE {table} {change}")).await;

@@ -1,7 +1,5 @@
 //! Runs the suite on MariaDB or MySQL. Only MariaDB executes `/*M! … */`, and only MySQL executes `/*!80000 … */`.
 
-#[path = "checks/migration_outages.rs"]
-mod migration_outages;
 mod only_galera;
 mod only_mariadb;
 mod only_servers;

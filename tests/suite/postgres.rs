@@ -1,11 +1,7 @@
 //! Runs the suite on PostgreSQL.
 
-#[path = "checks/migration_outages.rs"]
-mod migration_outages;
 mod only_postgres;
 mod only_servers;
-#[path = "checks/schemas.rs"]
-mod schemas;
 #[path = "suite.rs"]
 mod suite;
 

@@ -1,8 +1,6 @@
 //! Runs the suite on SQLite.
 
 mod only_sqlite;
-#[path = "checks/result_codes.rs"]
-mod result_codes;
 #[path = "suite.rs"]
 mod suite;
 

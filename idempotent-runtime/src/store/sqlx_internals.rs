@@ -12,7 +12,7 @@
 //! - The savepoint of a nested level is `_sqlx_savepoint_N`, where N is its depth, and a rollback leaves it in place.
 //!   `postgres/nested.rs` names them in its SQL. Test: `savepoints_are_named_after_their_depth_and_survive_a_rollback`.
 //! - A nested `begin()` that fails or is cancelled rolls back one level too many.
-//!   Tests: `a_cancelled_begin_on_*` in `tests/docs/nested.rs`, and for a failure, `tests/suite/outlived.rs`.
+//!   Tests: `a_cancelled_begin_on_*` in `tests/docs/nested.rs`, and for a failure, `tests/suite/errors/outlived.rs`.
 //! - `begin_with` runs every statement of its text. Test: `begin_with_runs_several_statements`.
 //! - `connect_options()` returns the same `Arc` each time, by which `pipeline/pools.rs` recognises a pool.
 //!   Test: `a_pool_and_its_clones_return_the_same_connect_options`.

@@ -7,4 +7,5 @@ mod columns;
 mod format_1;
 mod paths;
 mod rows;
+mod stored_form;
 mod values;

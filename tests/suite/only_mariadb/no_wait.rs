@@ -6,7 +6,7 @@ use idempotent_runtime::{deliver, migrate};
 use servers::Server;
 use sqlx::{Executor as _, MySqlPool, Row as _};
 
-use crate::suite::batch::labels;
+use crate::suite::batch::results::labels;
 use crate::suite::harness::claim;
 
 #[tokio::test]

@@ -3,8 +3,8 @@
 use idempotent_runtime::{is_transient, join};
 use sqlx::{AssertSqlSafe, Executor as _};
 
+use crate::suite::harness::payout::{assert_paid_once, assert_retried, bank, credit, pay, pay_carelessly};
 use crate::suite::harness::{Tx, World, claim, deliver_to, drop_after};
-use crate::suite::payout::{assert_paid_once, assert_retried, bank, credit, pay, pay_carelessly};
 
 /// Makes `pay_second`, which must write account 2, lose a deadlock.
 async fn lose_deadlock(world: &World, tx: &mut Tx<'_>, pay_second: impl AsyncFnOnce(&mut Tx<'_>) -> sqlx::Result<()>) {

@@ -5,7 +5,7 @@ use servers::{Proxy, eventually};
 use sqlx::{Connection as _, Executor as _, MySqlConnection};
 
 use crate::suite::harness::World;
-use crate::suite::payout::{bank, credit};
+use crate::suite::harness::payout::{bank, credit};
 
 #[tokio::test]
 async fn begin_with_sends_only_queued_rollbacks_before_it_waits() {

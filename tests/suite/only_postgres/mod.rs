@@ -12,6 +12,7 @@ mod partitions;
 mod pgbouncer;
 mod renamed_savepoints;
 mod restarted;
+mod schemas;
 mod server_log;
 mod session_settings;
 mod set_local;

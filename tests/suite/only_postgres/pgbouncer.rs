@@ -8,8 +8,8 @@ use tokio::io::{AsyncWriteExt as _, copy, sink};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
+use crate::suite::harness::payout::{assert_outlived, assert_paid_once, bank, most_payments, pay, pay_carelessly};
 use crate::suite::harness::{Tx, World, claim, deliver_to, drop_after, record};
-use crate::suite::payout::{assert_outlived, assert_paid_once, bank, most_payments, pay, pay_carelessly};
 
 /// There are more clients than server connections, and one client cancels its deliveries.
 #[tokio::test]

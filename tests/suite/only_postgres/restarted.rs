@@ -6,8 +6,8 @@ use idempotent_runtime::{Claim, Disposition, Error, deliver_batch, is_transient,
 use servers::Proxy;
 use sqlx::{Connection as _, Executor as _, PgPool};
 
+use crate::suite::harness::payout::assert_outlived;
 use crate::suite::harness::{Tx, World, claim, deliver_to, record};
-use crate::suite::payout::assert_outlived;
 
 /// Each body, what the call leaves of it, and what it stores without the library. A single letter is a write.
 const BODIES: [(&[&str], &str, &str); 6] = [

@@ -5,7 +5,7 @@ use servers::eventually;
 use sqlx::{Connection as _, Executor as _, PgConnection};
 
 use crate::suite::harness::World;
-use crate::suite::payout::{bank, credit, most_payments};
+use crate::suite::harness::payout::{bank, credit, most_payments};
 
 /// Leaves the errors of two rollbacks unread, because their savepoints are gone.
 async fn leave_two_errors(connection: &mut PgConnection) {

@@ -6,8 +6,8 @@ use sqlx::{AssertSqlSafe, Executor as _, Pool};
 use tokio::sync::Barrier;
 
 use crate::Db;
+use crate::suite::errors::transient::assert_classified;
 use crate::suite::harness::{Tx, World, claim, deliver_to, record};
-use crate::suite::transient::assert_classified;
 
 /// Checks that programs find the variant in each of the ways that they can.
 fn expect_lost(error: sqlx::Error) -> sqlx::Error {

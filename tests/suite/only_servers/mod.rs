@@ -14,6 +14,7 @@ mod join_outages;
 mod late_commits;
 mod lock_waits;
 mod lost_connections;
+mod migration_outages;
 mod outlived;
 mod outside_effects;
 mod purge_concurrency;

@@ -7,8 +7,8 @@ use sqlx::{Executor as _, Pool};
 use tokio::time::timeout;
 
 use crate::Db;
+use crate::suite::harness::payout::{assert_paid_once, assert_retried, bank, credit, pay, pay_carelessly};
 use crate::suite::harness::{Tx, World, claim, deliver_to};
-use crate::suite::payout::{assert_paid_once, assert_retried, bank, credit, pay, pay_carelessly};
 
 /// Times out on a locked account, and then on the next `begin()`, which waits for that statement.
 async fn time_out_twice(world: &World, tx: &mut Tx<'_>) -> sqlx::Result<()> {

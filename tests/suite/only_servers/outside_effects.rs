@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use crate::Db;
 use crate::suite::harness::{World, deliver_to, record};
-use crate::suite::testing_check::{assert_blames_a_helper, skip_seconds};
+use crate::suite::testing::check::{assert_blames_a_helper, skip_seconds};
 
 const PAY: &str = "UPDATE orders SET status = 'paid' WHERE id = 1 AND status <> 'paid'";
 

@@ -4,8 +4,8 @@ use servers::{Cut, Proxy};
 use sqlx::{AssertSqlSafe, Connection as _, Database, Executor as _, Pool};
 
 use crate::Db;
+use crate::suite::errors::transient::{assert_classified, failure_of};
 use crate::suite::harness::{World, deliver_to, record};
-use crate::suite::transient::{assert_classified, failure_of};
 
 #[tokio::test]
 async fn a_deadlock_is_transient() {

@@ -8,8 +8,8 @@ use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _};
 use tokio::time::{Instant, pause, resume};
 
+use crate::suite::harness::payout::{assert_retried, bank, credit};
 use crate::suite::harness::{Tx, World, claim, drop_after, record};
-use crate::suite::payout::{assert_retried, bank, credit};
 
 async fn assert_pool_survives(abandon: impl AsyncFn(&mut Tx<'_>)) {
     let world = World::with(PoolOptions::new().max_connections(1)).await;

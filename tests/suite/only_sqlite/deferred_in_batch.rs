@@ -7,7 +7,7 @@ use servers::log;
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _};
 
-use crate::suite::batch::{labels, reasons_for_not_sharing};
+use crate::suite::batch::results::{labels, reasons_for_not_sharing};
 use crate::suite::harness::World;
 
 #[tokio::test]

@@ -11,4 +11,5 @@ mod outside_effects;
 #[cfg(unix)]
 mod recovery;
 mod reinserted_claims;
+mod result_codes;
 mod sqlx_internals;

@@ -8,8 +8,8 @@ use idempotent_runtime::{
 use servers::{FrozenClock, log};
 use sqlx::{Executor as _, SqliteConnection};
 
+use crate::suite::harness::payout::{assert_paid_once, bank, pay_carelessly};
 use crate::suite::harness::{Tx, World, beginning_with, claim, deliver_to, record};
-use crate::suite::payout::{assert_paid_once, bank, pay_carelessly};
 
 #[tokio::test]
 async fn a_loop_that_goes_on_after_a_trigger_has_rolled_back_is_a_dead_letter() {

@@ -6,7 +6,7 @@ use idempotent_runtime::{Claim, idempotent};
 use sqlx::Transaction;
 
 use crate::Db;
-use crate::suite::batch::labels;
+use crate::suite::batch::results::labels;
 use crate::suite::harness::World;
 
 struct Parcel {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use idempotent_runtime::{Claim, Error, Isolation, UnixSeconds};
 use servers::log;
 
-use super::clock::{assert_is_kept_for, now};
+use crate::suite::harness::clock::{assert_is_kept_for, now};
 use crate::suite::harness::{World, claim};
 
 async fn insert(world: &World, claim: &Claim) -> sqlx::Result<bool> {

@@ -1,12 +1,17 @@
 //! Every value of every option has its documented effect, on both sides of each limit.
 
-mod batch;
 mod claim_parameter;
-mod clock;
+mod consecutive_from;
+mod each;
+mod fingerprint;
 mod insert;
 mod isolation;
-mod paths;
+pub(crate) mod join;
+mod occurred_at;
+mod payloads;
 mod purge;
-mod repeated_messages;
+mod replay;
 mod retention;
-mod wait;
+mod sequence;
+mod ties;
+pub(crate) mod wait;

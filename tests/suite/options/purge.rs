@@ -11,9 +11,9 @@ use sqlx::pool::PoolOptions;
 use tokio::task::yield_now;
 use tokio::time::{advance, resume};
 
-use super::clock::{expiry, now};
-use super::paths::Path;
 use crate::Db;
+use crate::suite::harness::clock::{expiry, now};
+use crate::suite::harness::paths::Path;
 use crate::suite::harness::{World, advance_clock, claim};
 
 /// Stores claims that all expired at the start of `year`.

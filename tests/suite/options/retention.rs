@@ -8,9 +8,9 @@ use idempotent_runtime::{Claim, UnixMillis, idempotent};
 use servers::log;
 use sqlx::Transaction;
 
-use super::clock::{assert_is_kept_for, expiry, now};
-use super::paths::PATHS;
 use crate::Db;
+use crate::suite::harness::clock::{assert_is_kept_for, expiry, now};
+use crate::suite::harness::paths::PATHS;
 use crate::suite::harness::{World, claim};
 
 const MINUTE: i64 = 60_000;

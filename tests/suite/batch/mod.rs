@@ -1,0 +1,7 @@
+//! `batch`: the results of its messages, and how they share transactions.
+
+mod equivalence;
+mod groups;
+mod limits;
+pub(crate) mod outages;
+pub(crate) mod results;

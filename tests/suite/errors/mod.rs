@@ -1,0 +1,9 @@
+//! What a failure means to the caller, and what becomes of its transaction and its connection.
+
+mod disposition;
+mod error_kinds;
+mod kept_connections;
+mod lasting_errors;
+mod outlived;
+mod pool_health;
+pub(crate) mod transient;

@@ -1,0 +1,12 @@
+//! What holds for every handler, whatever its options, and what that assumes about sqlx.
+
+mod atomicity;
+mod claim_insert;
+mod consumer_names;
+mod consumers;
+mod duplicates;
+mod keys;
+mod one_effect;
+mod own_rows;
+mod processed_is_committed;
+mod sqlx_internals;

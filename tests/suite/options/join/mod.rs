@@ -1,0 +1,5 @@
+//! `join`: in the application's own transaction, and inside another handler.
+
+mod callers_transaction;
+mod inner_deliveries;
+pub(crate) mod nesting;

@@ -1,0 +1,105 @@
+//! `ties`, `consecutive_from` and `fingerprint`: what happens to a message whose entity or key has been seen.
+
+use idempotent_runtime::{Outcome, Ties, deliver_each, idempotent};
+use sqlx::Transaction;
+
+use crate::Db;
+use crate::suite::batch::results::labels;
+use crate::suite::harness::paths::{PATHS, Path};
+use crate::suite::harness::{World, claim};
+
+/// A key and a number.
+type Change = (&'static str, i64);
+
+const CHANGES: [Change; 6] = [("a", 5), ("b", 5), ("a", 5), ("c", 4), ("d", 6), ("b", 5)];
+const IF_TIES_SKIP: [&str; 6] = ["processed", "stale", "duplicate", "stale", "processed", "stale"];
+const IF_TIES_RUN: [&str; 6] = ["processed", "processed", "duplicate", "stale", "processed", "duplicate"];
+
+#[idempotent(key = "{change.0}", sequence(entity = "{order}", number = "change.1"))]
+async fn default_ties(_tx: &mut Transaction<'_, Db>, order: u8, change: Change) -> sqlx::Result<()> {
+    Ok(())
+}
+
+#[idempotent(
+    key = "{order}:{change.0}",
+    sequence(entity = "{order}", number = "change.1", ties = "skip"),
+    batch(name = "skip_all_ties", over = "change")
+)]
+async fn skip_ties(_tx: &mut Transaction<'_, Db>, order: u8, change: Change) -> sqlx::Result<()> {
+    Ok(())
+}
+
+#[idempotent(
+    key = "{change.0}",
+    sequence(entity = "{order}", number = "change.1", ties = "run"),
+    each = "change in changes"
+)]
+async fn run_ties(_tx: &mut Transaction<'_, Db>, order: u8, changes: Vec<Change>) -> sqlx::Result<Vec<Change>> {
+    Ok(changes)
+}
+
+#[tokio::test]
+async fn a_tie_runs_only_if_the_attribute_says_so() {
+    let world = World::new().await;
+    for (change, expected) in CHANGES.into_iter().zip(IF_TIES_SKIP) {
+        assert_eq!(default_ties(&world.pool, 1, change).await.unwrap().as_str(), expected, "{change:?}");
+        assert_eq!(skip_ties(&world.pool, 1, change).await.unwrap().as_str(), expected, "{change:?}");
+    }
+    assert_eq!(labels(&skip_all_ties(&world.pool, 2, &CHANGES).await.unwrap()), IF_TIES_SKIP);
+    let batch = run_ties(&world.pool, 1, CHANGES.into()).await.unwrap();
+    assert_eq!(batch.output.unwrap(), [("a", 5), ("b", 5), ("d", 6)]);
+}
+
+#[tokio::test]
+async fn a_tie_with_the_stored_number_has_the_same_outcome_on_every_path() {
+    let world = World::new().await;
+    for path in PATHS {
+        for (ties, outcomes) in [(Ties::Skip, IF_TIES_SKIP), (Ties::Run, IF_TIES_RUN)] {
+            for ((key, number), expected) in CHANGES.into_iter().zip(outcomes) {
+                let claim = claim(key).sender(format!("{path:?}{ties:?}")).sequence("order", number).ties(ties);
+                assert_eq!(path.deliver(&world, &claim).await, expected, "{claim:?}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn each_message_of_one_call_follows_its_own_rule_for_ties() {
+    let world = World::new().await;
+    for (first, second, expected) in [(Ties::Skip, Ties::Run, "processed"), (Ties::Run, Ties::Skip, "stale")] {
+        let tie = |key, ties| (claim(key).sender(expected).sequence("order", 5).ties(ties), ());
+        let messages = vec![tie("a", first), tie("b", second)];
+        let batch = deliver_each(&world.pool, messages, async |_, _| sqlx::Result::<()>::Ok(())).await.unwrap();
+        assert_eq!(batch.outcomes.iter().map(Outcome::as_str).collect::<Vec<_>>(), ["processed", expected]);
+    }
+}
+
+#[tokio::test]
+async fn an_entity_that_is_behind_the_first_number_continues_there() {
+    let world = World::new().await;
+    for path in PATHS {
+        let version = |number: i64| claim(&number.to_string()).sender(format!("{path:?}")).sequence("order", number);
+        assert_eq!(path.deliver(&world, &version(3)).await, "processed");
+        for (number, expected) in [(9, "BelowFirstNumber"), (11, "SequenceGap"), (10, "processed"), (11, "processed")] {
+            let claim = version(number).consecutive_from(10);
+            assert_eq!(path.deliver(&world, &claim).await, expected, "{path:?} {number}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn only_each_ignores_a_stored_fingerprint() {
+    let world = World::new().await;
+    for (path, with_other_content) in [
+        (Path::Single, "FingerprintMismatch"),
+        (Path::Join, "FingerprintMismatch"),
+        (Path::Each, "duplicate"),
+        (Path::JoinEach, "duplicate"),
+        (Path::Batch, "FingerprintMismatch"),
+    ] {
+        for (content, expected) in [(1, "processed"), (2, with_other_content), (1, "duplicate")] {
+            let claim = claim(&format!("{path:?}")).fingerprint(content);
+            assert_eq!(path.deliver(&world, &claim).await, expected, "{path:?} {content}");
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! Spans, logs and metrics.
+
+mod secrets;
+mod spans;
+pub(crate) mod unfinished;

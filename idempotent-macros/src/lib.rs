@@ -6,14 +6,12 @@
 mod attribute;
 mod errors;
 mod expand;
-#[cfg(test)]
-mod expand_tests;
 mod key_part;
-#[cfg(test)]
-mod options_tests;
 mod parse;
 mod runtime;
 mod syntax;
+#[cfg(test)]
+mod tests;
 mod validate;
 mod warnings;
 

@@ -7,21 +7,11 @@
 //! messages would run again.
 
 mod encoding;
-#[cfg(test)]
-mod encoding_tests;
 mod fingerprint;
-#[cfg(test)]
-mod fingerprint_tests;
 #[cfg(feature = "json")]
 mod json;
-#[cfg(all(test, feature = "json"))]
-mod json_tests;
 mod part;
-#[cfg(test)]
-mod part_tests;
 mod syntax;
-#[cfg(test)]
-mod syntax_tests;
 mod template;
 #[cfg(test)]
 mod tests;

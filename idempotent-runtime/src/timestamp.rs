@@ -6,16 +6,12 @@ mod decimal;
 mod deserialize;
 #[cfg(feature = "json")]
 mod json;
-#[cfg(all(test, feature = "json"))]
-mod json_tests;
 mod number;
 mod occurred_at;
-#[cfg(all(test, feature = "json"))]
+#[cfg(test)]
 mod tests;
 #[cfg(feature = "json")]
 mod text;
-#[cfg(test)]
-mod typed_tests;
 mod unix;
 
 #[cfg(feature = "json")]

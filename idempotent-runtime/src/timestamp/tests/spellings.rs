@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{EventTime, JsonExt as _, OccurredAt as _};
+use crate::timestamp::{EventTime, JsonExt as _, OccurredAt as _};
 
 #[test]
 fn timestamps_are_read_in_microseconds() {

@@ -1,7 +1,7 @@
 //! Pins how a template that is given at run time is read.
 
-use super::{KeyPart, Template};
 use crate::Claim;
+use crate::key::{KeyPart, Template};
 
 #[test]
 fn every_escape_keeps_its_meaning() {

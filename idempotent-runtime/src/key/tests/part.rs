@@ -5,9 +5,9 @@ use std::num::{NonZeroI32, NonZeroI64, NonZeroU32, NonZeroU64};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::tests::{assert_content, assert_missing, key};
-use super::{KeyPart, Template};
+use super::{assert_content, assert_missing, key};
 use crate::Claim;
+use crate::key::{KeyPart, Template};
 
 fn direct_key(value: &dyn KeyPart) -> String {
     Claim::new("tests", value).unwrap().key

@@ -4,9 +4,9 @@
 
 use serde_json::Value;
 
-use super::Comparison::{Different, Same};
-use super::tests::{assert_content, assert_missing, basic_fingerprint, key};
-use super::{Fingerprint, KeyPart as _};
+use super::{assert_content, assert_missing, basic_fingerprint, key};
+use crate::key::Comparison::{Different, Same};
+use crate::key::{Fingerprint, KeyPart as _};
 
 fn parse(json: &str) -> Value {
     serde_json::from_str(json).expect(json)

@@ -1,8 +1,8 @@
 //! Pins the encoding of every byte, and both sides of every length limit.
 
-use super::tests::{assert_content, key};
-use super::{FilledTemplate, KeyPart, MAX_KEY_LEN, Template};
+use super::{assert_content, key};
 use crate::Claim;
+use crate::key::{FilledTemplate, KeyPart, MAX_KEY_LEN, Template};
 
 /// The bytes from 0 to 255 as a part of a template without punctuation, 32 to a row.
 const ENCODED_BYTES: [&str; 8] = [

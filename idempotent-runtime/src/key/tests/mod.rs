@@ -1,5 +1,12 @@
 //! Checks that the encoding is collision-free and that stored formats do not change.
 
+mod encoding;
+mod fingerprint;
+#[cfg(feature = "json")]
+mod json;
+mod part;
+mod syntax;
+
 use std::collections::HashSet;
 
 use proptest::prelude::*;

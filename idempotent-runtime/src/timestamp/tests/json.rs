@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
-use super::EventTime::{Absent, Invalid, Micros};
-use super::typed_tests::assert_number;
-use super::{JsonExt as _, NumberKind, OccurredAt};
+use super::typed::assert_number;
+use crate::timestamp::EventTime::{Absent, Invalid, Micros};
+use crate::timestamp::{JsonExt as _, NumberKind, OccurredAt};
 
 #[test]
 fn a_number_is_an_integer_that_may_be_quoted() {

@@ -2,9 +2,9 @@
 
 use sha2::{Digest as _, Sha256};
 
-use super::Comparison::{Different, Incomparable, Same};
-use super::tests::fingerprint;
-use super::{Fingerprint, KeyPart, Template, to_hex};
+use super::fingerprint;
+use crate::key::Comparison::{Different, Incomparable, Same};
+use crate::key::{Fingerprint, KeyPart, Template, to_hex};
 
 #[test]
 fn a_value_keeps_its_format_and_its_bytes() {

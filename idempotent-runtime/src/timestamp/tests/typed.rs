@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use super::{EventTime, Number, NumberKind, OccurredAt, Timestamp, UnixMillis, UnixSeconds};
+use crate::timestamp::{EventTime, Number, NumberKind, OccurredAt, Timestamp, UnixMillis, UnixSeconds};
 
 /// Asserts a value's number, also behind a reference and inside `Some`, and that its type's `None` has no number.
 #[track_caller]

@@ -12,7 +12,8 @@ use tokio::sync::Notify;
 use tokio::time::{advance, pause, resume, sleep};
 
 use crate::Db;
-use crate::suite::batch::results::{labels, reasons_for_not_sharing};
+use crate::suite::harness::batches::reasons_for_not_sharing;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, claim, record};
 
 fn claims(count: usize) -> Vec<sqlx::Result<Claim>> {

@@ -11,7 +11,7 @@ use tokio::task::yield_now;
 use tokio::time::{advance, resume};
 
 use crate::Db;
-use crate::suite::batch::results::labels;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, claim};
 
 /// A unit test has SQLite's limit, which would take seconds to reach here.

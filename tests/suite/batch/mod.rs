@@ -3,5 +3,5 @@
 mod equivalence;
 mod groups;
 mod limits;
-pub(crate) mod outages;
-pub(crate) mod results;
+mod outages;
+mod results;

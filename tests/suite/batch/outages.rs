@@ -3,30 +3,17 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, Disposition, Outcome, deliver_batch, is_transient};
+use idempotent_runtime::{Claim, Disposition, deliver_batch, is_transient};
+use sqlx::Executor as _;
 use sqlx::pool::PoolOptions;
-use sqlx::{Executor as _, Pool};
 use tokio::sync::Notify;
 use tokio::time::{Instant, pause};
 
-use crate::Db;
-use crate::suite::batch::results::labels;
+use crate::suite::harness::batches::exhaust_pool;
+use crate::suite::harness::counters::count_outcomes;
+use crate::suite::harness::held_claims::hold;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, claim, record, slow_attempts};
-use crate::suite::options::wait::outcomes::hold;
-use crate::suite::telemetry::unfinished::count_outcomes;
-
-pub(crate) type Results = sqlx::Result<Vec<sqlx::Result<Outcome<()>>>>;
-
-/// Runs `batch`. Once `trigger` is notified, other work takes the pool's only connection for good, and timeouts pass at once.
-pub(crate) async fn exhaust_pool(pool: &Pool<Db>, trigger: &Notify, batch: impl Future<Output = Results>) -> Results {
-    let other_work = async {
-        trigger.notified().await;
-        let connection = pool.acquire().await.unwrap();
-        pause();
-        connection
-    };
-    tokio::join!(Box::pin(batch), other_work).0
-}
 
 #[tokio::test]
 async fn a_batch_waits_for_an_exhausted_pool_once_and_counts_its_messages_as_failed() {

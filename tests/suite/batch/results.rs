@@ -12,6 +12,7 @@ use sqlx::pool::PoolOptions;
 use sqlx::{Executor as _, Transaction};
 
 use crate::Db;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{After, World, claim, drop_after, random, record};
 
 #[derive(Clone, Copy, Debug)]
@@ -45,16 +46,6 @@ async fn act_on(tx: &mut Transaction<'_, Db>, message: &(&str, Act)) -> sqlx::Re
 #[idempotent(key = "{payment.0}", fingerprint = "{payment.1}", replay, batch(name = "pay_all", over = "payment"))]
 async fn pay_one(tx: &mut Transaction<'_, Db>, payment: &(&str, usize)) -> sqlx::Result<String> {
     record(tx, "payment").await.map(|()| "'".repeat(payment.1))
-}
-
-/// Names each result by its outcome or its error variant.
-pub(crate) fn labels<T>(results: &[sqlx::Result<Outcome<T>>]) -> Vec<String> {
-    let label = |result: &sqlx::Result<Outcome<T>>| match result.as_ref().map_err(|error| Error::find(error)) {
-        Ok(outcome) => outcome.as_str().to_owned(),
-        Err(Some(error)) => format!("{error:?}").split(' ').next().unwrap().to_owned(),
-        Err(None) => "failed".to_owned(),
-    };
-    results.iter().map(label).collect()
 }
 
 #[tokio::test]
@@ -274,13 +265,6 @@ async fn a_database_failure_does_not_hide_an_early_commit() {
     assert_eq!(labels(&results), ["failed", "TransactionLost", "failed", "failed"]);
     let error = results[3].as_ref().unwrap_err();
     assert_eq!((Disposition::of(error), is_transient(error)), (Disposition::Retry, false), "{error}");
-}
-
-/// Counts the log lines that say why a consumer's messages share less, and that contain `text`.
-pub(crate) fn reasons_for_not_sharing(text: &str) -> usize {
-    let is_reason =
-        |line: &&str| [" INFO ", "batches share less", "remedy=", text].iter().all(|part| line.contains(part));
-    servers::log::text().lines().filter(is_reason).count()
 }
 
 #[idempotent(key = "{id}", batch(name = "hold_buffers", over = "id"))]

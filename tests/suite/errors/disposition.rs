@@ -1,7 +1,6 @@
 //! `Disposition::of` dead-letters only errors caused by the message, and never decides by error text.
 
 use std::collections::BTreeMap;
-use std::error::Error as StdError;
 use std::io;
 
 use idempotent_runtime::Disposition::{self, DeadLetter, Retry};
@@ -9,29 +8,8 @@ use idempotent_runtime::{Claim, Error, dead_letter, replay};
 use sqlx::{AssertSqlSafe, Connection as _, Database, Executor as _};
 
 use crate::Db;
+use crate::suite::harness::wrappers::WRAPPERS;
 use crate::suite::harness::{World, claim, deliver_to, record};
-
-#[derive(Debug, thiserror::Error)]
-enum AppError {
-    #[error("the delivery failed")]
-    Source(#[from] sqlx::Error),
-    #[error(transparent)]
-    Transparent(sqlx::Error),
-    #[error(transparent)]
-    Boxed(Box<dyn StdError + Send + Sync>),
-}
-
-/// The ways in which applications wrap errors.
-pub(crate) const WRAPPERS: [fn(sqlx::Error) -> Box<dyn StdError>; 8] = [
-    |error| error.into(),
-    |error| AppError::from(error).into(),
-    |error| AppError::Transparent(error).into(),
-    |error| AppError::Boxed(AppError::Transparent(error).into()).into(),
-    |error| Box::new(Box::new(error)),
-    |error| anyhow::Error::from(error).into(),
-    |error| anyhow::Error::from(AppError::Transparent(error)).context("granting credit").into(),
-    |error| io::Error::other(error).into(),
-];
 
 /// Statements that fail on every database.
 const STATEMENTS: [(&str, Disposition); 9] = [

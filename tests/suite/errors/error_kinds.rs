@@ -7,7 +7,7 @@ use std::sync::Arc;
 use idempotent_runtime::Disposition::{self, DeadLetter, Retry};
 use idempotent_runtime::{Error, dead_letter, http_status, is_transient};
 
-use crate::suite::errors::transient::assert_classified;
+use crate::suite::harness::wrappers::assert_classified;
 
 const CONNECTION_FAILURES: &[ErrorKind] = &[
     ErrorKind::BrokenPipe,

@@ -8,8 +8,8 @@ use servers::FrozenClock;
 use sqlx::pool::PoolOptions;
 use sqlx::{Connection as _, Executor as _};
 
-use crate::suite::batch::results::labels;
 use crate::suite::harness::payout::assert_outlived;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, claim, deliver_to, record};
 
 /// Returns a world whose pool has one connection, and counts how often it has to open another.

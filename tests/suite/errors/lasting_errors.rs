@@ -11,7 +11,7 @@ use sqlx::pool::PoolOptions;
 use tokio::time::timeout;
 
 use crate::Db;
-use crate::suite::batch::results::labels;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, claim, counting_attempts, deliver_to, record};
 
 /// On MySQL and MariaDB, the library does not classify this error, so only a ping tells it from a lost connection.

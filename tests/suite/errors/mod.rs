@@ -6,4 +6,4 @@ mod kept_connections;
 mod lasting_errors;
 mod outlived;
 mod pool_health;
-pub(crate) mod transient;
+mod transient;

@@ -9,11 +9,11 @@ use servers::{FrozenClock, log};
 use sqlx::{Connection as _, Executor as _};
 
 use crate::Db;
-use crate::suite::batch::results::labels;
-use crate::suite::errors::disposition::WRAPPERS;
 use crate::suite::harness::payout::{
     assert_outlived, assert_paid_once, assert_retried, bank, most_payments, pay, pay_carelessly,
 };
+use crate::suite::harness::results::labels;
+use crate::suite::harness::wrappers::WRAPPERS;
 use crate::suite::harness::{Tx, claim, deliver_to, record};
 
 /// Ends the transaction, or on PostgreSQL aborts it.

@@ -8,8 +8,8 @@ use sqlx::Executor as _;
 use sqlx::pool::PoolOptions;
 use tokio::time::sleep;
 
+use crate::suite::harness::held_claims::hold;
 use crate::suite::harness::{World, claim, record};
-use crate::suite::options::wait::outcomes::hold;
 
 #[tokio::test]
 async fn waiting_duplicates_leave_connections_for_other_work() {

@@ -7,29 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use idempotent_runtime::{Claim, Error, dead_letter, deliver, http_status, is_transient, replay};
+use sqlx::Executor as _;
 use sqlx::pool::PoolOptions;
-use sqlx::{AssertSqlSafe, Executor as _};
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 use crate::Db;
-use crate::suite::errors::disposition::WRAPPERS;
+use crate::suite::harness::wrappers::{assert_classified, failure_of};
 use crate::suite::harness::{World, claim, deliver_to, record};
-
-/// Asserts what both functions say about an error in every wrapper.
-pub(crate) async fn assert_classified(transient: bool, status: u16, mut fail: impl AsyncFnMut() -> sqlx::Error) {
-    for (index, wrap) in WRAPPERS.iter().enumerate() {
-        let error = fail().await;
-        let text = format!("{error:?} in wrapper {index}");
-        let error = wrap(error);
-        assert_eq!((is_transient(&*error), http_status(&*error)), (transient, status), "{text}");
-    }
-}
-
-/// Returns the error of a handler that runs one statement.
-pub(crate) async fn failure_of(pool: &sqlx::Pool<Db>, statement: &str) -> sqlx::Error {
-    deliver_to(pool, "m", async |tx| tx.execute(AssertSqlSafe(statement)).await.map(drop)).await.expect_err(statement)
-}
 
 #[tokio::test]
 async fn constraint_violations_and_bad_statements_are_not_transient() {

@@ -9,7 +9,7 @@ use idempotent_runtime::{
 };
 use sqlx::{AssertSqlSafe, Executor as _};
 
-use crate::suite::batch::results::labels;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, claim};
 use crate::{Db, KEY};
 

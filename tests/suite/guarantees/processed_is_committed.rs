@@ -7,7 +7,7 @@ use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _};
 
 use crate::Db;
-use crate::suite::batch::results::labels;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{After, World, claim, deliver_to, drop_after, record};
 
 #[tokio::test]

@@ -1,11 +1,20 @@
 //! Shared fixtures: a migrated database with an `effects` table, and helpers that deliver messages to it.
 
+pub(crate) mod batches;
+pub(crate) mod cancelled_join;
+pub(crate) mod check;
 mod citus;
 pub(crate) mod clock;
+pub(crate) mod counters;
+pub(crate) mod defects;
+pub(crate) mod held_claims;
 pub(crate) mod paths;
 pub(crate) mod payout;
+pub(crate) mod renamed_handlers;
+pub(crate) mod results;
 pub(crate) mod stepping;
 pub(crate) mod tables;
+pub(crate) mod wrappers;
 
 use std::env;
 use std::future::poll_fn;

@@ -2,7 +2,7 @@
 
 use idempotent_runtime::{Claim, Outcome, deliver, deliver_batch, deliver_each, join, join_each};
 
-use crate::suite::batch::results::labels;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World};
 
 #[derive(Clone, Copy, Debug)]

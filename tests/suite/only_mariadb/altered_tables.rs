@@ -3,11 +3,10 @@
 use servers::log;
 use sqlx::MySqlPool;
 
-use crate::suite::harness::tables;
-use crate::suite::harness::{World, deliver_to};
-use crate::suite::tables::altered_tables::{
+use crate::suite::harness::defects::{
     CLAIMS, NOT_BYTEWISE, NOT_DURABLE, POSITIONS, assert_no_defect, assert_reported_and_repaired, defects,
 };
+use crate::suite::harness::{World, deliver_to, tables};
 
 const TABLES: [&str; 2] = [CLAIMS, POSITIONS];
 

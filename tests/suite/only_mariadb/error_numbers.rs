@@ -5,7 +5,7 @@ use idempotent_runtime::{Claim, Isolation, deliver_batch, http_status, is_transi
 use sqlx::{Executor as _, MySqlPool};
 
 use crate::DriverError;
-use crate::suite::batch::results::labels;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, claim, deliver_to, record};
 
 /// Returns the error of `body` in each kind of call. Only the healthy messages beside it may take effect.

@@ -6,7 +6,7 @@ use idempotent_runtime::deliver;
 use servers::{Cut, Proxy, eventually};
 use sqlx::MySqlPool;
 
-use crate::suite::batch::results::labels;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, claim};
 
 #[tokio::test]

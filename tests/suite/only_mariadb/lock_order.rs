@@ -6,8 +6,8 @@ use idempotent_runtime::join_each;
 use servers::eventually;
 use tokio::time::sleep;
 
+use crate::suite::harness::held_claims::hold;
 use crate::suite::harness::{World, claim, record};
-use crate::suite::options::wait::outcomes::hold;
 
 async fn waits_for_a_lock(world: &World, session: i64) -> bool {
     // The server refreshes this table only after nobody has read it for 100 ms.

@@ -6,8 +6,8 @@ use idempotent_runtime::{deliver, migrate};
 use servers::Server;
 use sqlx::{Executor as _, MySqlPool, Row as _};
 
-use crate::suite::batch::results::labels;
 use crate::suite::harness::claim;
+use crate::suite::harness::results::labels;
 
 #[tokio::test]
 async fn a_delivery_that_may_not_wait_spends_no_second_on_the_lock() {

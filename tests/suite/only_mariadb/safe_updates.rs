@@ -2,7 +2,7 @@
 
 use idempotent_runtime::{Claim, Outcome, deliver_batch, deliver_each, join, join_each, purge, replay};
 
-use crate::suite::batch::results::labels;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, beginning_with, claim, record};
 
 async fn world() -> World {

@@ -3,9 +3,9 @@
 use idempotent_runtime::{Outcome, deliver_each, join, purge, replay, testing};
 use sqlx::{AssertSqlSafe, Executor as _, MySqlPool, MySqlTransaction};
 
-use crate::suite::batch::results::labels;
+use crate::suite::harness::cancelled_join::{cancel_join, inner_claims};
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, beginning_with, claim, deliver_to, record};
-use crate::suite::options::join::nesting::{cancel_join, inner_claims};
 
 #[tokio::test]
 async fn autocommit_setting_is_restored() {

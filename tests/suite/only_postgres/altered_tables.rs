@@ -8,10 +8,10 @@ use sqlx::PgPool;
 use sqlx::postgres::PgConnectOptions;
 
 use crate::suite::harness::World;
-use crate::suite::harness::tables::{self, assert_refused};
-use crate::suite::tables::altered_tables::{
+use crate::suite::harness::defects::{
     CLAIMS, NOT_BYTEWISE, NOT_DURABLE, POSITIONS, assert_no_defect, assert_reported_and_repaired,
 };
+use crate::suite::harness::tables::{self, assert_refused};
 
 /// Replaces the claims with a local table, whatever `tests/engines` has made of them.
 pub(super) async fn world_with_claims(definition: &str) -> World {

@@ -6,7 +6,7 @@ use idempotent_runtime::{Claim, deliver_batch};
 use servers::{Cut, Proxy, log};
 use sqlx::{Executor as _, PgPool};
 
-use crate::suite::batch::results::reasons_for_not_sharing;
+use crate::suite::harness::batches::reasons_for_not_sharing;
 use crate::suite::harness::{World, record};
 
 #[tokio::test]

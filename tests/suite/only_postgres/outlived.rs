@@ -3,8 +3,8 @@
 use idempotent_runtime::{deliver_each, join, join_replay, replay};
 use sqlx::{Connection as _, Executor as _};
 
-use crate::suite::batch::results::labels;
 use crate::suite::harness::payout::{assert_paid_once, assert_retried, bank, credit, pay_carelessly};
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, claim, deliver_to, drop_after};
 
 const FAILING_AUDIT_ROW: &str = "INSERT INTO effects VALUES (NULL)";

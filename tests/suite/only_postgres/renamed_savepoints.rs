@@ -4,7 +4,8 @@ use idempotent_runtime::{Claim, deliver_batch};
 use servers::{Proxy, log};
 use sqlx::{Connection as _, PgPool};
 
-use crate::suite::batch::results::{labels, reasons_for_not_sharing};
+use crate::suite::harness::batches::reasons_for_not_sharing;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, drop_after, record};
 
 #[tokio::test]

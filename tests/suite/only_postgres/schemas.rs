@@ -6,8 +6,8 @@ use sqlx::PgPool;
 use sqlx::postgres::PgConnectOptions;
 
 use crate::suite::harness::World;
+use crate::suite::harness::renamed_handlers::{KEYED, KEYLESS, OLD, store, suspects};
 use crate::suite::harness::tables::{CLAIMS, POSITIONS, assert_refused};
-use crate::suite::tables::renames::{KEYED, KEYLESS, OLD, store, suspects};
 
 const SHARED: &str = r#"using the tables in schema "public", although the current schema is "tenant""#;
 

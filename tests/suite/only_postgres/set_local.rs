@@ -3,9 +3,9 @@
 use idempotent_runtime::{Outcome, join_replay, migrate_in, replay, replay_batch};
 use sqlx::{Connection as _, Executor as _, PgTransaction};
 
-use crate::suite::batch::results::labels;
+use crate::suite::harness::cancelled_join::{cancel_join, inner_claims};
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, claim, deliver_to};
-use crate::suite::options::join::nesting::{cancel_join, inner_claims};
 
 /// Switches to a built-in role without privileges on the tables, and to a path that does not contain them.
 async fn switch(tx: &mut PgTransaction<'_>) -> sqlx::Result<i64> {

@@ -7,7 +7,7 @@ use idempotent_runtime::{Claim, deliver_batch};
 use servers::FrozenClock;
 use sqlx::{Connection as _, Executor as _};
 
-use crate::suite::batch::results::labels;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, drop_after, record, slow_attempts};
 
 fn claims(count: usize) -> impl Iterator<Item = sqlx::Result<Claim>> {

@@ -9,7 +9,7 @@ use servers::{FrozenClock, log};
 use sqlx::{Connection as _, Executor as _};
 use tokio::time::resume;
 
-use crate::suite::batch::results::reasons_for_not_sharing;
+use crate::suite::harness::batches::reasons_for_not_sharing;
 use crate::suite::harness::{Tx, World, record};
 
 /// Each open subtransaction that has written holds one of these locks, and so does the transaction itself.

@@ -7,7 +7,7 @@ use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgPool};
 use tokio::time::{Instant, pause};
 
-use crate::suite::batch::results::labels;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, claim, deliver_to, drop_after, record};
 
 const COPY_IN: &str = "COPY effects FROM STDIN";

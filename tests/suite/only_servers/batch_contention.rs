@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use crate::Db;
-use crate::suite::batch::results::labels;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, beginning_with, claim, random, settings};
 
 const ACCOUNTS: usize = 10;

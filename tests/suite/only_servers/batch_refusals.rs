@@ -8,7 +8,8 @@ use sqlx::Pool;
 use sqlx::pool::PoolOptions;
 
 use crate::Db;
-use crate::suite::batch::results::{labels, reasons_for_not_sharing};
+use crate::suite::harness::batches::reasons_for_not_sharing;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, record, settings};
 
 /// Delivers through a proxy that turns a part of a statement into a syntax error.

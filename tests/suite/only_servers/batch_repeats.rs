@@ -11,7 +11,8 @@ use tokio::sync::Notify;
 use tokio::time::advance;
 
 use crate::Db;
-use crate::suite::batch::results::{labels, reasons_for_not_sharing};
+use crate::suite::harness::batches::reasons_for_not_sharing;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, claim, drop_after, record};
 
 const IS_POSTGRES: bool = matches!(<Db as sqlx::Database>::NAME.as_bytes(), b"PostgreSQL");

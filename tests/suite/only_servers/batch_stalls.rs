@@ -8,7 +8,8 @@ use servers::{FrozenClock, log};
 use sqlx::Executor as _;
 use tokio::time::{resume, timeout};
 
-use crate::suite::batch::results::{labels, reasons_for_not_sharing};
+use crate::suite::harness::batches::reasons_for_not_sharing;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, record};
 
 const UPDATE: &str = "UPDATE counters SET calls = calls + 1 WHERE id = 1";

@@ -13,8 +13,8 @@ use tokio::time::{resume, timeout};
 use url::Url;
 
 use crate::Db;
-use crate::suite::batch::outages::{Results, exhaust_pool};
-use crate::suite::batch::results::labels;
+use crate::suite::harness::batches::{Results, exhaust_pool};
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, drop_after, record};
 
 const IS_POSTGRES: bool = matches!(<Db as sqlx::Database>::NAME.as_bytes(), b"PostgreSQL");

@@ -6,7 +6,7 @@ use sqlx::pool::PoolOptions;
 use tokio::time::resume;
 
 use crate::Db;
-use crate::suite::batch::results::labels;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, deliver_to, record};
 
 #[tokio::test]

@@ -9,9 +9,9 @@ use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _};
 use tokio::sync::Barrier;
 
-use crate::suite::batch::results::labels;
+use crate::suite::harness::held_claims::{assert_gives_up_after, hold};
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, claim, record};
-use crate::suite::options::wait::outcomes::{assert_gives_up_after, hold};
 
 async fn world_with_accounts() -> World {
     let world = World::new().await;

@@ -6,7 +6,7 @@ use sqlx::{AssertSqlSafe, Executor as _, Pool};
 use tokio::sync::Barrier;
 
 use crate::Db;
-use crate::suite::errors::transient::assert_classified;
+use crate::suite::harness::wrappers::assert_classified;
 use crate::suite::harness::{Tx, World, claim, deliver_to, record};
 
 /// Checks that programs find the variant in each of the ways that they can.

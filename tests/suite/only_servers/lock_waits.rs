@@ -8,9 +8,9 @@ use sqlx::{AssertSqlSafe, Executor as _, Pool};
 use tokio::sync::Barrier;
 
 use crate::Db;
-use crate::suite::batch::results::labels;
+use crate::suite::harness::held_claims::{assert_gives_up_after, hold};
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, beginning_with, claim, deliver_to, record, settings};
-use crate::suite::options::wait::outcomes::{assert_gives_up_after, hold};
 
 /// Covers both `deliver` and `Claim::insert`.
 #[tokio::test]

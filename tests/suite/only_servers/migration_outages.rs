@@ -12,9 +12,9 @@ use tokio::time::{advance, sleep};
 
 use crate::Db;
 use crate::suite::harness::World;
+use crate::suite::harness::renamed_handlers::{KEYED, OLD, store, suspects};
 use crate::suite::harness::stepping::{run_until, step};
 use crate::suite::harness::tables::POSITIONS;
-use crate::suite::tables::renames::{KEYED, OLD, store, suspects};
 
 /// What the extra connection learns about the migration's session.
 #[derive(Clone, Copy, Debug)]

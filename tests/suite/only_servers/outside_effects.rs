@@ -9,8 +9,8 @@ use sqlx::{Executor as _, Pool};
 use tokio::time::sleep;
 
 use crate::Db;
+use crate::suite::harness::check::{assert_blames_a_helper, skip_seconds};
 use crate::suite::harness::{World, deliver_to, record};
-use crate::suite::testing::check::{assert_blames_a_helper, skip_seconds};
 
 const PAY: &str = "UPDATE orders SET status = 'paid' WHERE id = 1 AND status <> 'paid'";
 

@@ -9,7 +9,7 @@ use sqlx::{Executor as _, Pool};
 use tokio::runtime::Builder;
 
 use crate::Db;
-use crate::suite::batch::results::labels;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, claim, record};
 
 const OK: sqlx::Result<()> = Ok(());

@@ -4,7 +4,7 @@ use servers::{Cut, Proxy};
 use sqlx::{AssertSqlSafe, Connection as _, Database, Executor as _, Pool};
 
 use crate::Db;
-use crate::suite::errors::transient::{assert_classified, failure_of};
+use crate::suite::harness::wrappers::{assert_classified, failure_of};
 use crate::suite::harness::{World, deliver_to, record};
 
 #[tokio::test]

@@ -3,9 +3,9 @@
 use idempotent_runtime::migrate;
 
 use crate::CREATE_TABLES;
+use crate::suite::harness::defects::{CLAIMS, NOT_BYTEWISE, POSITIONS, assert_no_defect, only_defect};
 use crate::suite::harness::tables::{self, assert_refused};
 use crate::suite::harness::{World, beginning_with};
-use crate::suite::tables::altered_tables::{CLAIMS, NOT_BYTEWISE, POSITIONS, assert_no_defect, only_defect};
 
 async fn world_with(original: &str, replacement: &str) -> World {
     assert!(CREATE_TABLES.contains(original));

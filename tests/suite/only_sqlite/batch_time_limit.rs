@@ -9,7 +9,7 @@ use sqlx::sqlite::SqlitePoolOptions;
 use tokio::task::yield_now;
 use tokio::time::advance;
 
-use crate::suite::batch::results::labels;
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, record};
 
 /// Its connection stays open, because that may hold the whole database.

@@ -7,8 +7,9 @@ use servers::log;
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _};
 
-use crate::suite::batch::results::{labels, reasons_for_not_sharing};
 use crate::suite::harness::World;
+use crate::suite::harness::batches::reasons_for_not_sharing;
+use crate::suite::harness::results::labels;
 
 #[tokio::test]
 async fn a_later_message_does_not_repair_a_violation() {

@@ -7,8 +7,8 @@ use sqlx::{Executor as _, SqlitePool};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
+use crate::suite::harness::check::{assert_blames_a_helper, skip_seconds};
 use crate::suite::harness::{World, beginning_with, deliver_to};
-use crate::suite::testing::check::{assert_blames_a_helper, skip_seconds};
 
 const WRITE: &str = "INSERT INTO effects VALUES ('beside')";
 

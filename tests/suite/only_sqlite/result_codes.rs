@@ -2,7 +2,7 @@
 
 use sqlx::{Connection as _, Executor as _, SqliteConnection};
 
-use crate::suite::errors::transient::assert_classified;
+use crate::suite::harness::wrappers::assert_classified;
 
 #[tokio::test]
 async fn a_locked_table_is_transient() {

@@ -6,8 +6,8 @@ use idempotent_runtime::{Claim, idempotent};
 use sqlx::Transaction;
 
 use crate::Db;
-use crate::suite::batch::results::labels;
 use crate::suite::harness::World;
+use crate::suite::harness::results::labels;
 
 struct Parcel {
     ids: Vec<(u8, u8)>,

@@ -9,6 +9,7 @@ use tracing::Dispatch;
 use tracing::instrument::WithSubscriber as _;
 
 use crate::Db;
+use crate::suite::harness::paths::Path;
 use crate::suite::harness::{World, claim, record};
 
 #[idempotent(key = "{id}", fingerprint = "{account}/{cents}")]
@@ -238,4 +239,21 @@ async fn a_handler_without_the_option_stores_no_fingerprint() {
     let world = World::new().await;
     pay_unchecked(&world.pool, "m").await.unwrap();
     assert_eq!(world.number("SELECT count(*) FROM processed_messages WHERE fingerprint IS NULL").await, 1);
+}
+
+#[tokio::test]
+async fn only_each_ignores_a_stored_fingerprint() {
+    let world = World::new().await;
+    for (path, with_other_content) in [
+        (Path::Single, "FingerprintMismatch"),
+        (Path::Join, "FingerprintMismatch"),
+        (Path::Each, "duplicate"),
+        (Path::JoinEach, "duplicate"),
+        (Path::Batch, "FingerprintMismatch"),
+    ] {
+        for (content, expected) in [(1, "processed"), (2, with_other_content), (1, "duplicate")] {
+            let claim = claim(&format!("{path:?}")).fingerprint(content);
+            assert_eq!(path.deliver(&world, &claim).await, expected, "{path:?} {content}");
+        }
+    }
 }

@@ -5,11 +5,14 @@ use std::time::{Duration, SystemTime};
 use idempotent_runtime::{
     Claim, Disposition, Error, Outcome, Timestamp, UnixMillis, UnixSeconds, deliver, deliver_each, idempotent, purge,
 };
+use servers::log;
 use sqlx::Transaction;
 
 use crate::Db;
-use crate::suite::batch::results::labels;
-use crate::suite::harness::{World, record};
+use crate::suite::harness::clock::now;
+use crate::suite::harness::paths::PATHS;
+use crate::suite::harness::results::labels;
+use crate::suite::harness::{World, claim, record};
 
 const HOUR: Duration = Duration::from_hours(1);
 
@@ -147,4 +150,41 @@ async fn a_handler_without_a_key_can_guard_its_sequence() {
     let error = take_reading(&world.pool, "a", UnixSeconds(1_700_000_000_000)).await.unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::FutureTimestamp { .. })), "{error}");
     assert!(take_reading(&world.pool, "a", UnixSeconds(1_700_000_000)).await.unwrap().is_processed());
+}
+
+/// The clock moves on during a delivery, so one side of each limit has a margin.
+#[tokio::test]
+async fn an_event_may_be_as_old_as_the_retention_and_a_day_ahead() {
+    // In milliseconds.
+    const MINUTE: i64 = 60_000;
+    const HOUR: i64 = 3_600_000;
+    const DAY: i64 = 86_400_000;
+
+    let with_key: fn(&str) -> Claim = claim;
+    let with_both: fn(&str) -> Claim = |id| claim(id).sequence(id, 1);
+    let with_sequence: fn(&str) -> Claim = |id| Claim::in_sequence("tests", id, 1).unwrap();
+    // How far the event is ahead, the result, and whether a warning is logged.
+    let table = [
+        (with_key, -HOUR - 1, "Expired", false),
+        (with_key, -HOUR + 2 * MINUTE, "processed", false),
+        (with_key, DAY, "processed", false),
+        (with_key, DAY + 2 * MINUTE, "processed", true),
+        (with_both, -HOUR - 1, "Expired", false),
+        (with_both, DAY + 2 * MINUTE, "FutureTimestamp", false),
+        (with_sequence, -HOUR - 1, "processed", false),
+        (with_sequence, DAY, "processed", false),
+        (with_sequence, DAY + 2 * MINUTE, "FutureTimestamp", false),
+    ];
+    let world = World::new().await;
+    for path in PATHS {
+        for (row, (claim, ahead, expected, warns)) in table.into_iter().enumerate() {
+            log::start();
+            let id = format!("{path:?}{row}");
+            let time = UnixMillis(now(&world).await + ahead);
+            let claim = claim(&id).retention(Duration::from_hours(1)).occurred_at(time);
+            assert_eq!(path.deliver(&world, &claim).await, expected, "{id}");
+            let warning = ["WARN", "expiry: `occurred_at` is more than a day in the future"];
+            assert_eq!(log::has_line(&warning), warns, "{id}: {}", log::text());
+        }
+    }
 }

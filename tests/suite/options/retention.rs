@@ -1,11 +1,10 @@
-//! `retention` and `occurred_at`: when a claim expires, and which messages are too old or too far ahead.
+//! `retention`: when a claim expires.
 //!
 //! Times are in milliseconds.
 
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, UnixMillis, idempotent};
-use servers::log;
+use idempotent_runtime::{UnixMillis, idempotent};
 use sqlx::Transaction;
 
 use crate::Db;
@@ -13,9 +12,7 @@ use crate::suite::harness::clock::{assert_is_kept_for, expiry, now};
 use crate::suite::harness::paths::PATHS;
 use crate::suite::harness::{World, claim};
 
-const MINUTE: i64 = 60_000;
 const HOUR: i64 = 3_600_000;
-const DAY: i64 = 86_400_000;
 
 #[idempotent(key = "{id}")]
 async fn keep_by_default(_tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<()> {
@@ -100,38 +97,6 @@ async fn the_retention_of_a_future_event_counts_from_its_time() {
             let claim = claim(&key).retention(retention).occurred_at(UnixMillis(time));
             assert_eq!(path.deliver(&world, &claim).await, "processed", "{key}");
             assert_eq!(expiry(&world, &key).await, expected, "{key}");
-        }
-    }
-}
-
-/// The clock moves on during a delivery, so one side of each limit has a margin.
-#[tokio::test]
-async fn an_event_may_be_as_old_as_the_retention_and_a_day_ahead() {
-    let with_key: fn(&str) -> Claim = claim;
-    let with_both: fn(&str) -> Claim = |id| claim(id).sequence(id, 1);
-    let with_sequence: fn(&str) -> Claim = |id| Claim::in_sequence("tests", id, 1).unwrap();
-    // How far the event is ahead, the result, and whether a warning is logged.
-    let table = [
-        (with_key, -HOUR - 1, "Expired", false),
-        (with_key, -HOUR + 2 * MINUTE, "processed", false),
-        (with_key, DAY, "processed", false),
-        (with_key, DAY + 2 * MINUTE, "processed", true),
-        (with_both, -HOUR - 1, "Expired", false),
-        (with_both, DAY + 2 * MINUTE, "FutureTimestamp", false),
-        (with_sequence, -HOUR - 1, "processed", false),
-        (with_sequence, DAY, "processed", false),
-        (with_sequence, DAY + 2 * MINUTE, "FutureTimestamp", false),
-    ];
-    let world = World::new().await;
-    for path in PATHS {
-        for (row, (claim, ahead, expected, warns)) in table.into_iter().enumerate() {
-            log::start();
-            let id = format!("{path:?}{row}");
-            let time = UnixMillis(now(&world).await + ahead);
-            let claim = claim(&id).retention(Duration::from_hours(1)).occurred_at(time);
-            assert_eq!(path.deliver(&world, &claim).await, expected, "{id}");
-            let warning = ["WARN", "expiry: `occurred_at` is more than a day in the future"];
-            assert_eq!(log::has_line(&warning), warns, "{id}: {}", log::text());
         }
     }
 }

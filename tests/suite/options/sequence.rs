@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use idempotent_runtime::{
-    Claim, Error, Outcome, Template, Ties, UnixMillis, deliver, deliver_each, idempotent, join, position, position_of,
+    Claim, Error, Outcome, Template, UnixMillis, deliver, deliver_each, idempotent, join, position, position_of,
 };
 use sqlx::{Executor as _, Transaction};
 use tokio::sync::oneshot;
@@ -12,9 +12,9 @@ use tokio::task::JoinSet;
 use crate::Db;
 use crate::suite::harness::{World, claim, random, record};
 
-struct Order {
-    id: &'static str,
-    version: i64,
+pub(super) struct Order {
+    pub(super) id: &'static str,
+    pub(super) version: i64,
 }
 
 #[idempotent(key = "{order.id}:{order.version}", sequence(entity = "{order.id}", number = "order.version"))]
@@ -256,25 +256,6 @@ async fn a_batch_has_the_same_outcomes_as_single_deliveries() {
             assert_eq!(stored.unwrap(), last.get(&entity).copied());
         }
     }
-}
-
-#[idempotent(key = "{id}", sequence(entity = "{order.id}", number = "order.version", ties = "run"))]
-async fn update_with_ties(tx: &mut Transaction<'_, Db>, id: &str, order: Order) -> sqlx::Result<()> {
-    record(tx, id).await
-}
-
-#[tokio::test]
-async fn ties_run_for_new_keys_only() {
-    let world = World::new().await;
-    for (id, version, expected) in
-        [("a", 5, "processed"), ("b", 5, "processed"), ("a", 5, "duplicate"), ("c", 4, "stale")]
-    {
-        let outcome = update_with_ties(&world.pool, id, Order { id: "order", version }).await.unwrap();
-        assert_eq!(outcome.as_str(), expected, "{id}");
-    }
-    let keyless = Claim::in_sequence("tests", "order", 5).unwrap().ties(Ties::Run);
-    let error = deliver(&world.pool, &keyless, async |tx| record(tx, "m").await).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
 }
 
 #[tokio::test]

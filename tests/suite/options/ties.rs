@@ -1,12 +1,13 @@
-//! `ties`, `consecutive_from` and `fingerprint`: what happens to a message whose entity or key has been seen.
+//! `ties`: whether a message runs if its number equals its entity's position.
 
-use idempotent_runtime::{Outcome, Ties, deliver_each, idempotent};
+use idempotent_runtime::{Claim, Error, Outcome, Ties, deliver, deliver_each, idempotent};
 use sqlx::Transaction;
 
+use super::sequence::Order;
 use crate::Db;
-use crate::suite::batch::results::labels;
-use crate::suite::harness::paths::{PATHS, Path};
-use crate::suite::harness::{World, claim};
+use crate::suite::harness::paths::PATHS;
+use crate::suite::harness::results::labels;
+use crate::suite::harness::{World, claim, record};
 
 /// A key and a number.
 type Change = (&'static str, i64);
@@ -74,32 +75,21 @@ async fn each_message_of_one_call_follows_its_own_rule_for_ties() {
     }
 }
 
-#[tokio::test]
-async fn an_entity_that_is_behind_the_first_number_continues_there() {
-    let world = World::new().await;
-    for path in PATHS {
-        let version = |number: i64| claim(&number.to_string()).sender(format!("{path:?}")).sequence("order", number);
-        assert_eq!(path.deliver(&world, &version(3)).await, "processed");
-        for (number, expected) in [(9, "BelowFirstNumber"), (11, "SequenceGap"), (10, "processed"), (11, "processed")] {
-            let claim = version(number).consecutive_from(10);
-            assert_eq!(path.deliver(&world, &claim).await, expected, "{path:?} {number}");
-        }
-    }
+#[idempotent(key = "{id}", sequence(entity = "{order.id}", number = "order.version", ties = "run"))]
+async fn update_with_ties(tx: &mut Transaction<'_, Db>, id: &str, order: Order) -> sqlx::Result<()> {
+    record(tx, id).await
 }
 
 #[tokio::test]
-async fn only_each_ignores_a_stored_fingerprint() {
+async fn ties_run_for_new_keys_only() {
     let world = World::new().await;
-    for (path, with_other_content) in [
-        (Path::Single, "FingerprintMismatch"),
-        (Path::Join, "FingerprintMismatch"),
-        (Path::Each, "duplicate"),
-        (Path::JoinEach, "duplicate"),
-        (Path::Batch, "FingerprintMismatch"),
-    ] {
-        for (content, expected) in [(1, "processed"), (2, with_other_content), (1, "duplicate")] {
-            let claim = claim(&format!("{path:?}")).fingerprint(content);
-            assert_eq!(path.deliver(&world, &claim).await, expected, "{path:?} {content}");
-        }
+    for (id, version, expected) in
+        [("a", 5, "processed"), ("b", 5, "processed"), ("a", 5, "duplicate"), ("c", 4, "stale")]
+    {
+        let outcome = update_with_ties(&world.pool, id, Order { id: "order", version }).await.unwrap();
+        assert_eq!(outcome.as_str(), expected, "{id}");
     }
+    let keyless = Claim::in_sequence("tests", "order", 5).unwrap().ties(Ties::Run);
+    let error = deliver(&world.pool, &keyless, async |tx| record(tx, "m").await).await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
 }

@@ -2,4 +2,4 @@
 
 mod secrets;
 mod spans;
-pub(crate) mod unfinished;
+mod unfinished;

@@ -1,34 +1,17 @@
 //! A delivery that returns no result, because it is dropped or panics, is still logged and counted.
 
-use std::collections::BTreeMap;
 use std::future::pending;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use idempotent_runtime::{Claim, deliver, deliver_batch, deliver_each, join};
-use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use servers::log;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
+use crate::suite::harness::counters::count_outcomes;
 use crate::suite::harness::{World, claim};
-
-/// Runs `work`, and returns the counts of its messages by outcome. Counters that stay at zero are left out.
-pub(crate) async fn count_outcomes(work: impl Future<Output = ()>) -> Vec<String> {
-    let recorder = DebuggingRecorder::new();
-    let _counting = metrics::set_default_local_recorder(&recorder);
-    log::start();
-    Box::pin(work).await;
-    let mut counts = BTreeMap::new();
-    for (key, _, _, value) in recorder.snapshotter().snapshot().into_vec() {
-        if let DebugValue::Counter(count @ 1..) = value {
-            let outcome = key.key().labels().find(|label| label.key() == "outcome").unwrap();
-            counts.insert(outcome.value().to_owned(), count);
-        }
-    }
-    counts.iter().map(|(outcome, count)| format!("{count} {outcome}")).collect()
-}
 
 /// Returns the warnings that contain `text`, without the spans around them.
 fn warnings(text: &str) -> Vec<String> {

@@ -10,24 +10,11 @@ use idempotent_runtime::{Outcome, deliver, join, testing};
 use sqlx::Executor as _;
 use sqlx::pool::PoolOptions;
 use tokio::process::Command;
-use tokio::time::{advance, pause, resume, sleep};
+use tokio::time::{pause, resume, sleep};
 
 use crate::IDENTIFIER_QUOTE;
+use crate::suite::harness::check::{assert_blames_a_helper, skip_seconds};
 use crate::suite::harness::{World, claim, deliver_to, record};
-
-/// Moves tokio's clock on, so that the test does not have to wait.
-pub(crate) async fn skip_seconds(seconds: u64) {
-    pause();
-    advance(Duration::from_secs(seconds)).await;
-    resume();
-}
-
-/// Asserts that a failure of the check has this symptom, and names a helper that uses the pool as its cause.
-#[track_caller]
-pub(crate) fn assert_blames_a_helper(result: sqlx::Result<()>, symptom: &str) {
-    let error = result.unwrap_err().to_string();
-    assert!(error.contains(symptom) && error.contains("a helper uses a pool"), "{error}");
-}
 
 #[tokio::test]
 async fn a_handler_passes_although_its_first_run_is_slow_and_its_test_creates_a_fixture() {

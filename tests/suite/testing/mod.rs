@@ -1,5 +1,5 @@
 //! The runtime's `testing` module.
 
-pub(crate) mod check;
+mod check;
 mod findings;
 mod stored;

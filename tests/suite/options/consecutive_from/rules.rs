@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use sqlx::Transaction;
 
 use crate::Db;
+use crate::suite::harness::paths::PATHS;
 use crate::suite::harness::{World, claim, random, record};
 
 #[derive(Clone, Copy, Debug)]
@@ -278,4 +279,17 @@ fn the_catalog_shows_the_first_number() {
     let catalog = catalog().to_string();
     let row = catalog.lines().find(|row| row.starts_with("| tests.book_joined |")).unwrap();
     assert!(row.ends_with(r#"| number = "entry.version", consecutive_from = 1, join |"#), "{row}");
+}
+
+#[tokio::test]
+async fn an_entity_that_is_behind_the_first_number_continues_there() {
+    let world = World::new().await;
+    for path in PATHS {
+        let version = |number: i64| claim(&number.to_string()).sender(format!("{path:?}")).sequence("order", number);
+        assert_eq!(path.deliver(&world, &version(3)).await, "processed");
+        for (number, expected) in [(9, "BelowFirstNumber"), (11, "SequenceGap"), (10, "processed"), (11, "processed")] {
+            let claim = version(number).consecutive_from(10);
+            assert_eq!(path.deliver(&world, &claim).await, expected, "{path:?} {number}");
+        }
+    }
 }

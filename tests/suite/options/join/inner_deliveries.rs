@@ -9,9 +9,9 @@ use sqlx::{Connection as _, Pool};
 use tokio::sync::Notify;
 
 use crate::Db;
-use crate::suite::batch::results::labels;
+use crate::suite::harness::cancelled_join::{cancel_join, inner_claims};
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, claim, deliver_to, drop_after, record};
-use crate::suite::options::join::nesting::{cancel_join, inner_claims};
 
 fn messages(keys: &[&str]) -> Vec<(Claim, ())> {
     keys.iter().map(|key| (claim(key), ())).collect()

@@ -2,4 +2,4 @@
 
 mod callers_transaction;
 mod inner_deliveries;
-pub(crate) mod nesting;
+mod nesting;

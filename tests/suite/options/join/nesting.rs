@@ -1,35 +1,16 @@
 //! Deliveries and transactions that a handler starts and does not finish.
 
-use std::future::pending;
 use std::panic::AssertUnwindSafe;
 
 use futures_util::FutureExt as _;
 use idempotent_runtime::{Claim, Error, Outcome, deliver_batch, idempotent, join};
 use servers::log;
 use sqlx::{Connection as _, Executor as _, Transaction};
-use tokio::sync::Notify;
 
 use crate::Db;
-use crate::suite::batch::results::labels;
+use crate::suite::harness::cancelled_join::{cancel_join, inner_claims};
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, claim, deliver_to, drop_after, record};
-
-/// Cancels a joined delivery after its first write, as a timeout would.
-pub(crate) async fn cancel_join(tx: &mut Tx<'_>, claim: &Claim) -> sqlx::Result<()> {
-    let has_written = Notify::new();
-    let delivery = join(tx, claim, async |tx| -> sqlx::Result<()> {
-        record(tx, "half").await?;
-        has_written.notify_one();
-        pending().await
-    });
-    tokio::select! {
-        result = delivery => panic!("the delivery ended: {result:?}"),
-        () = has_written.notified() => Ok(()),
-    }
-}
-
-pub(crate) fn inner_claims() -> [Claim; 2] {
-    [claim("inner"), Claim::in_sequence("tests", "inner", 1).unwrap()]
-}
 
 #[tokio::test]
 async fn an_unfinished_join_is_never_committed_or_released() {

@@ -15,9 +15,9 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, advance, pause, resume};
 
 use crate::Db;
+use crate::suite::harness::held_claims::hold;
 use crate::suite::harness::paths::PATHS;
 use crate::suite::harness::{Tx, World, advance_clock, claim, counting_attempts};
-use crate::suite::options::wait::outcomes::hold;
 
 /// Delivers the message `held`.
 type Call = fn(&Pool<Db>) -> LocalBoxFuture<'_, sqlx::Result<()>>;

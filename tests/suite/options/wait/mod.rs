@@ -1,4 +1,4 @@
 //! `wait`: what a delivery gets while another holds its claim, and when it gives up.
 
 mod deadline;
-pub(crate) mod outcomes;
+mod outcomes;

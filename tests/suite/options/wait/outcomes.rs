@@ -1,7 +1,6 @@
 //! `wait`: how long a delivery waits for a concurrent one.
 
 use std::cell::Cell;
-use std::fmt::Debug;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -10,39 +9,20 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use idempotent_runtime::{Error, Outcome, deliver, deliver_batch, idempotent, join};
 use servers::eventually;
+use sqlx::Transaction;
 use sqlx::error::DatabaseError;
-use sqlx::{Pool, Transaction};
 use tokio::time::sleep;
 
 use crate::Db;
-use crate::suite::batch::results::labels;
+use crate::suite::harness::held_claims::{SLACK, assert_gives_up_after, hold};
+use crate::suite::harness::results::labels;
 use crate::suite::harness::{
     World, advance_clock, beginning_with, claim, counting_attempts, drop_after, record, settings,
 };
 
-/// How late a delivery may give up on a busy machine. With a short `wait` added, it is still less than the default.
-const SLACK: Duration = Duration::from_millis(4500);
-
 #[idempotent(key = "{id}", wait = "0s", consumer = "tests.impatient")]
 async fn impatient(tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<String> {
     Ok(settings(&mut **tx).await)
-}
-
-/// Holds the claims of `keys` on another pool, as another process would.
-pub(crate) async fn hold(world: &World, keys: &[&str]) -> Transaction<'static, Db> {
-    let mut holder = Pool::<Db>::connect(world.database.url()).await.unwrap().begin().await.unwrap();
-    for key in keys {
-        assert!(claim(key).insert(&mut holder).await.unwrap());
-    }
-    holder
-}
-
-/// Asserts that a call returns `InProgress` soon after `wait` has passed.
-pub(crate) async fn assert_gives_up_after<T: Debug>(wait: Duration, call: impl Future<Output = sqlx::Result<T>>) {
-    let start = Instant::now();
-    let error = call.await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::InProgress { .. })), "{error}");
-    assert!((wait..wait + SLACK).contains(&start.elapsed()), "{:?} instead of {wait:?}", start.elapsed());
 }
 
 #[tokio::test]

@@ -1,0 +1,47 @@
+//! Wraps an error as applications do, and checks how it is classified.
+
+use std::error::Error as StdError;
+use std::io;
+
+use idempotent_runtime::{http_status, is_transient};
+use sqlx::{AssertSqlSafe, Executor as _};
+
+use crate::Db;
+use crate::suite::harness::deliver_to;
+
+#[derive(Debug, thiserror::Error)]
+enum AppError {
+    #[error("the delivery failed")]
+    Source(#[from] sqlx::Error),
+    #[error(transparent)]
+    Transparent(sqlx::Error),
+    #[error(transparent)]
+    Boxed(Box<dyn StdError + Send + Sync>),
+}
+
+/// The ways in which applications wrap errors.
+pub(crate) const WRAPPERS: [fn(sqlx::Error) -> Box<dyn StdError>; 8] = [
+    |error| error.into(),
+    |error| AppError::from(error).into(),
+    |error| AppError::Transparent(error).into(),
+    |error| AppError::Boxed(AppError::Transparent(error).into()).into(),
+    |error| Box::new(Box::new(error)),
+    |error| anyhow::Error::from(error).into(),
+    |error| anyhow::Error::from(AppError::Transparent(error)).context("granting credit").into(),
+    |error| io::Error::other(error).into(),
+];
+
+/// Asserts what both functions say about an error in every wrapper.
+pub(crate) async fn assert_classified(transient: bool, status: u16, mut fail: impl AsyncFnMut() -> sqlx::Error) {
+    for (index, wrap) in WRAPPERS.iter().enumerate() {
+        let error = fail().await;
+        let text = format!("{error:?} in wrapper {index}");
+        let error = wrap(error);
+        assert_eq!((is_transient(&*error), http_status(&*error)), (transient, status), "{text}");
+    }
+}
+
+/// Returns the error of a handler that runs one statement.
+pub(crate) async fn failure_of(pool: &sqlx::Pool<Db>, statement: &str) -> sqlx::Error {
+    deliver_to(pool, "m", async |tx| tx.execute(AssertSqlSafe(statement)).await.map(drop)).await.expect_err(statement)
+}

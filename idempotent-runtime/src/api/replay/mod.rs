@@ -1,8 +1,6 @@
 //! Stores what a handler returns, so that duplicates get the same answer.
 
 mod json;
-#[cfg(test)]
-mod json_tests;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;

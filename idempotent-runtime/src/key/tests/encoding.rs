@@ -1,8 +1,10 @@
 //! Pins the encoding of every byte, and both sides of every length limit.
 
+use sha2::{Digest as _, Sha256};
+
 use super::{assert_content, key};
 use crate::Claim;
-use crate::key::{FilledTemplate, KeyPart, MAX_KEY_LEN, Template};
+use crate::key::{FilledTemplate, KeyPart, MAX_KEY_LEN, Template, to_hex};
 
 /// The bytes from 0 to 255 as a part of a template without punctuation, 32 to a row.
 const ENCODED_BYTES: [&str; 8] = [
@@ -86,4 +88,30 @@ fn the_first_missing_part_is_named() {
     for ([a, b, c], expected) in [(["", "", ""], "a"), (["x", "", ""], "b.id"), (["x", "x", ""], "c[0]")] {
         assert_eq!(FilledTemplate::new("v1:{a}:{b.id}:{c[0]}", &[&a, &b, &c]).to_key(MAX_KEY_LEN), Err(expected));
     }
+}
+
+#[test]
+fn key_encoding_is_stable() {
+    assert_eq!(key("{a}", &[&"evt_1:2/3"]), "evt_1:2/3");
+    assert_eq!(key("{a}:{b}", &[&"evt_1:2/3", &"100 %"]), "evt_1%3A2/3:100%20%25");
+    assert_eq!(key("v2:{a}", &[&"a:\u{e9}"]), "v2:a%3A%C3%A9");
+    assert_eq!(key("{{{a}}}", &[&"{x}"]), "{%7Bx%7D}");
+    assert_eq!(key("{pair}", &[&("a:b", 1)]), "a%253Ab:1");
+    assert_eq!(key("{pair}:{c}", &[&("a", "b"), &"c"]), "a%3Ab:c");
+    assert_eq!(key("id-{bytes}", &[b"\x00 \xff"]), "id-0020ff");
+    assert_eq!(key(r#"{event["a}\"{"]}/x"#, &[&"}\""]), "}\"/x");
+}
+
+#[test]
+fn long_keys_are_stored_as_the_digest_of_their_encoding() {
+    for (unit, encoded_unit) in [("a", "a"), (":", "%3A"), ("a\u{e9}", "a%C3%A9")] {
+        for count in (1..600).chain([100_000]) {
+            let mut expected = format!("k:{}:7", encoded_unit.repeat(count));
+            if expected.len() > 255 {
+                expected = format!("%sha256:{}", to_hex(&Sha256::digest(&expected)));
+            }
+            assert_eq!(key("k:{a}:{b}", &[&unit.repeat(count), &7]), expected, "{count} times {unit}");
+        }
+    }
+    assert_eq!(key("{bytes}", &[&[0xAB_u8; 1000]]), key("{text}", &[&"ab".repeat(1000)]));
 }

@@ -2,7 +2,7 @@
 
 use sha2::{Digest as _, Sha256};
 
-use super::fingerprint;
+use super::{basic_fingerprint, fingerprint};
 use crate::key::Comparison::{Different, Incomparable, Same};
 use crate::key::{Fingerprint, KeyPart, Template, to_hex};
 
@@ -77,5 +77,54 @@ fn a_plain_value_or_tuple_is_compared_only_with_the_template_of_its_layout() {
                 assert_eq!(comparisons, [expected; 2], "{first:?} in {same_layout}, and {template}");
             }
         }
+    }
+}
+
+#[test]
+fn fingerprint_formats_are_stable() {
+    assert_eq!(Fingerprint::of_value(&100).as_bytes(), basic_fingerprint("{content}", "100"));
+    assert_eq!(Fingerprint::of_value(&("a:", "")).as_bytes(), basic_fingerprint("{0}:{1}", "a%3A:"));
+
+    let [layout, source, fields, content] =
+        ["{}/{}", "{cmd.to}/{cmd.pair}", "{1.to}/{1.pair}", "a/%25none:5"].map(Sha256::digest);
+    assert_eq!(
+        fingerprint("{cmd.to}/{cmd.pair}", &["key", "cmd"], &[&"a", &(None::<u8>, 5)]).as_bytes(),
+        [&layout[..4], &source[..4], &fields[..4], &content[12..]].concat(),
+    );
+}
+
+#[test]
+fn only_templates_with_the_same_fields_are_compared() {
+    let stored = fingerprint("{from.type}", &["from", "to"], &[&1]);
+    let cases = [
+        ("{from.type}", ["from", "to"], Different),
+        ("{from.type}", ["to", "from"], Different),
+        ("{payer.type}", ["payer", "to"], Different),
+        ("{r#in.r#type}", ["in", "to"], Different),
+        ("{to.type}", ["from", "to"], Incomparable),
+        ("{from.id}", ["from", "to"], Incomparable),
+        ("v2:{from.type}", ["from", "to"], Incomparable),
+    ];
+    for (template, parameters, expected) in cases {
+        assert_eq!(fingerprint(template, &parameters, &[&2]).compare(stored.as_bytes()), expected, "{template}");
+    }
+}
+
+#[test]
+fn basic_fingerprints_of_incomplete_tuples_never_reject_the_same_request() {
+    let incomplete = fingerprint("{pair}/{cents}", &[], &[&(None::<u8>, 5), &100]);
+    for (content, expected) in [("%none/100", Incomparable), ("%none/900", Different), ("1:5/100", Different)] {
+        assert_eq!(incomplete.compare(&basic_fingerprint("{pair}/{cents}", content)), expected, "{content}");
+    }
+    // An earlier release computes a different digest for this value, so it must not recognize the tag.
+    let stored = Fingerprint::of_value(&Some((None::<u8>, 5)));
+    assert_ne!(stored.as_bytes()[..4], Sha256::digest("{content}")[..4]);
+}
+
+#[test]
+fn stored_fingerprints_of_the_wrong_length_are_incomparable() {
+    let fingerprint = Fingerprint::of_value(&1);
+    for len in [0, 4, 31] {
+        assert_eq!(fingerprint.compare(&fingerprint.as_bytes()[..len]), Incomparable);
     }
 }

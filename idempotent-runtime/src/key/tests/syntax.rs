@@ -39,3 +39,24 @@ fn literal_text_is_visible_ascii_and_a_separator_is_punctuation() {
     );
     assert_eq!(accepted(|char| format!("{{a}}{char}x{{b}}")), "!\"#$&'()*+,-./:;<=>?@[\\]^_`|~");
 }
+
+#[test]
+fn invalid_templates_are_rejected() {
+    let cases = [
+        ("", "empty"),
+        ("{a}:{b", "unmatched brace"),
+        ("{a}:b}", "unmatched brace"),
+        ("{a:{b}", "unmatched brace"),
+        ("{a}{b}", "must start with punctuation"),
+        ("{a}x-{b}", "must start with punctuation"),
+        ("{a}%{b}", "visible ASCII"),
+        ("{a}:\u{e9}{b}", "visible ASCII"),
+        ("{}:{}", "needs a name"),
+        ("{a}", "expected 1 value(s), found 2"),
+        ("{a}:{b}:{c}", "expected 3 value(s), found 2"),
+    ];
+    for (template, reason) in cases {
+        let error = Template::new(template, &[&1, &2]).unwrap_err().to_string();
+        assert!(error.contains(reason), "{error}");
+    }
+}

@@ -4,8 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use idempotent_runtime::{Claim, Ties, UnixMillis, UnixSeconds};
 
-use super::paths::Path;
 use super::rows::{Rows, backdate, clear};
+use crate::suite::harness::paths::Path;
 use crate::suite::harness::{World, claim};
 
 const TWO_HOURS: Duration = Duration::from_hours(2);
@@ -34,7 +34,7 @@ async fn a_first_delivery_writes_its_claim() {
         claim("a").retention(TWO_HOURS).fingerprint(100),
     ];
     for path in Path::ALL {
-        let rows = Rows::after(&world, path.deliver(&world.pool, &messages)).await;
+        let rows = Rows::after(&world, path.deliver_all(&world.pool, &messages)).await;
         let expected = [
             format!("tests |  | a | now | now+7d | random | NULL | {}", path.value("1")),
             format!("tests |  | c | now | 2100-01-02 03:05:05.789 | random | NULL | {}", path.value("2")),
@@ -61,7 +61,7 @@ async fn a_first_delivery_writes_its_position() {
         claim("a").sender("E\\u").sequence("b'B ", FUTURE),
     ];
     for path in Path::ALL {
-        let rows = Rows::after(&world, path.deliver(&world.pool, &messages)).await;
+        let rows = Rows::after(&world, path.deliver_all(&world.pool, &messages)).await;
         let expected = [
             "tests |  | consecutive | 0 | now | random",
             "tests |  | max | 9223372036854775807 | now | random",
@@ -90,9 +90,9 @@ async fn a_later_delivery_leaves_a_claim_unchanged() {
         claim("d").sequence("order", 6).fingerprint(100).retention(TWO_HOURS),
     ];
     for path in Path::ALL {
-        Path::ReplayBatch.deliver(&world.pool, &first).await.unwrap();
+        Path::ReplayBatch.deliver_all(&world.pool, &first).await.unwrap();
         backdate(&world).await;
-        let rows = Rows::after(&world, path.deliver(&world.pool, &later)).await;
+        let rows = Rows::after(&world, path.deliver_all(&world.pool, &later)).await;
         let expected = [
             format!("tests |  | a | {OLD} | {OLD} | 7 | NULL | 0"),
             format!("tests |  | b | {OLD} | {OLD} | 7 | {FINGERPRINT} | 1"),
@@ -119,9 +119,9 @@ async fn a_later_delivery_rewrites_a_position_only_if_its_number_is_applied() {
         claim("new").sequence("tie", 5).ties(Ties::Run),
     ];
     for path in Path::ALL {
-        Path::Each.deliver(&world.pool, &first).await.unwrap();
+        Path::Each.deliver_all(&world.pool, &first).await.unwrap();
         backdate(&world).await;
-        let rows = Rows::after(&world, path.deliver(&world.pool, &later)).await;
+        let rows = Rows::after(&world, path.deliver_all(&world.pool, &later)).await;
         let expected = [
             "tests |  | consecutive | 6 | now | random",
             "tests |  | duplicate | 5 | 2001-01-01 00:00:00.000 | 7",
@@ -160,7 +160,7 @@ async fn the_longest_names_are_stored_whole() {
     let message = Claim::new(consumer, &key).unwrap().sender(&sender).sequence(&entity, 1);
     let messages = [message.clone(), message];
     for path in [Path::Single, Path::Each] {
-        let rows = Rows::after(&world, path.deliver(&world.pool, &messages)).await;
+        let rows = Rows::after(&world, path.deliver_all(&world.pool, &messages)).await;
         assert_eq!(rows.claims, [format!("{consumer} | {sender} | {key} | now | now+7d | random | NULL | NULL")]);
         assert_eq!(rows.positions, [format!("{consumer} | {sender} | {entity} | 1 | now | random")]);
         clear(&world).await;

@@ -2,9 +2,9 @@
 
 use idempotent_runtime::{Claim, UnixMillis, migrate};
 
-use super::paths::Path;
 use super::rows::{DATABASE, Rows, backdate, clear};
 use crate::KEY;
+use crate::suite::harness::paths::Path;
 use crate::suite::harness::{World, claim};
 
 /// Replaces the tables with ones in format 1 that have a row each.
@@ -36,7 +36,7 @@ async fn an_upgrade_keeps_and_marks_the_old_rows() {
     let world = World::new().await;
     downgrade(&world).await;
     migrate(&world.pool).await.unwrap();
-    let rows = Rows::after(&world, Path::Replay.deliver(&world.pool, &[claim("b").sequence("new", 1)])).await;
+    let rows = Rows::after(&world, Path::Replay.deliver_all(&world.pool, &[claim("b").sequence("new", 1)])).await;
     let claims = [
         "tests |  | b | now | now+7d | random | NULL | 0",
         "tests | eu | a | 1970-01-01 00:00:00.000 | 2100-01-02 03:04:05.678 | -1 | NULL | NULL",
@@ -63,12 +63,12 @@ async fn only_a_timestamp_is_compared_with_nanoseconds() -> sqlx::Result<()> {
     ];
     // The first compares in SQL, and the second in memory.
     for path in [Path::Single, Path::Each] {
-        path.deliver(&world.pool, &first).await?;
+        path.deliver_all(&world.pool, &first).await?;
         backdate(&world).await;
         world.run("UPDATE processed_messages_positions SET token = -1").await;
         let deliveries = async {
-            path.deliver(&world.pool, &later).await?;
-            path.deliver(&world.pool, &stale).await
+            path.deliver_all(&world.pool, &later).await?;
+            path.deliver_all(&world.pool, &stale).await
         };
         let expected = [
             "tests |  | equal-integer | 5000000000 | 2001-01-01 00:00:00.000 | -1",

@@ -5,7 +5,6 @@
 mod attribute;
 mod columns;
 mod format_1;
-mod paths;
 mod rows;
 mod stored_form;
 mod values;

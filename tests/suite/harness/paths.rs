@@ -1,56 +1,121 @@
-//! The ways to deliver a message, which apply its options with different code and statements.
+//! The ways to deliver a message, which apply its options and write its rows with different code and statements.
 
-use idempotent_runtime::{Claim, Outcome, deliver, deliver_batch, deliver_each, join, join_each};
+use idempotent_runtime::{
+    Claim, Outcome, deliver, deliver_batch, deliver_each, join, join_each, join_replay, replay, replay_batch,
+};
+use sqlx::Pool;
 
+use crate::Db;
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Path {
     Single,
+    Replay,
     Join,
+    JoinReplay,
     Each,
     JoinEach,
     Batch,
+    ReplayBatch,
 }
 
+/// The paths that store no value.
 pub(crate) const PATHS: [Path; 5] = [Path::Single, Path::Join, Path::Each, Path::JoinEach, Path::Batch];
 
 impl Path {
+    pub(crate) const ALL: [Self; 8] = [
+        Self::Single,
+        Self::Replay,
+        Self::Join,
+        Self::JoinReplay,
+        Self::Each,
+        Self::JoinEach,
+        Self::Batch,
+        Self::ReplayBatch,
+    ];
+
+    /// Returns what the `value` column shows after a handler has returned `json`.
+    pub(crate) fn value(self, json: &str) -> &str {
+        if matches!(self, Self::Replay | Self::JoinReplay | Self::ReplayBatch) { json } else { "NULL" }
+    }
+
     /// Delivers a message, and names its outcome or error.
     ///
     /// Where a call takes several messages, this one goes between two that have no options, and its row sorts between theirs.
     pub(crate) async fn deliver(self, world: &World, claim: &Claim) -> String {
-        labels(&[Box::pin(self.try_deliver(world, claim)).await]).remove(0)
+        let neighbour = |consumer| Claim::new(consumer, fastrand::u64(..)).unwrap();
+        let claims = match self {
+            Self::Single | Self::Replay | Self::Join | Self::JoinReplay => vec![claim.clone()],
+            _ => vec![neighbour("a.neighbour"), claim.clone(), neighbour("z.neighbour")],
+        };
+        let results = Box::pin(self.results(&world.pool, &claims)).await;
+        let mut labels = labels(&results.unwrap_or_else(|error| vec![Err(error)]));
+        let label = labels.remove(labels.len() / 2);
+        assert!(labels.iter().all(|label| label == "processed"), "the neighbours of {claim:?}: {labels:?}");
+        label
     }
 
-    async fn try_deliver(self, world: &World, claim: &Claim) -> sqlx::Result<Outcome<()>> {
-        let neighbour = |consumer| Claim::new(consumer, fastrand::u64(..));
-        let claims = [neighbour("a.neighbour")?, claim.clone(), neighbour("z.neighbour")?];
-        let messages = claims.clone().map(|claim| (claim, ())).into();
-        let each_body = async |_: &mut Tx<'_>, _| Ok::<_, sqlx::Error>(());
-        match self {
-            Self::Single => deliver(&world.pool, claim, async |_| Ok(())).await,
-            Self::Join => {
-                let mut tx = world.pool.begin().await?;
-                let result = join(&mut tx, claim, async |_| Ok(())).await;
-                tx.commit().await?;
-                result
-            }
-            Self::Each => Ok(deliver_each(&world.pool, messages, each_body).await?.outcomes[1]),
-            Self::JoinEach => {
-                let mut tx = world.pool.begin().await?;
-                let result = join_each(&mut tx, messages, each_body).await;
-                tx.commit().await?;
-                Ok(result?.outcomes[1])
-            }
-            Self::Batch => {
-                let batch = deliver_batch(&world.pool, claims.map(Ok), async |_, _| Ok::<_, sqlx::Error>(()));
-                let mut results = batch.await?;
-                let result = results.remove(1);
-                assert_eq!(labels(&results), ["processed"; 2], "the neighbours of {claim:?}");
-                result
-            }
-        }
+    /// Delivers the messages, and fails if one of them does.
+    pub(crate) async fn deliver_all(self, pool: &Pool<Db>, claims: &[Claim]) -> sqlx::Result<()> {
+        Box::pin(self.results(pool, claims)).await?.into_iter().try_for_each(|result| result.map(drop))
     }
+
+    /// Delivers the messages in order. The handler returns the index of its message, and a caller commits even after an error.
+    async fn results(self, pool: &Pool<Db>, claims: &[Claim]) -> sqlx::Result<Vec<sqlx::Result<Outcome<()>>>> {
+        let returning = |index: usize| async move |_: &mut Tx<'_>| Ok::<_, sqlx::Error>(index);
+        let for_each = async |_: &mut Tx<'_>, _: Vec<usize>| Ok::<_, sqlx::Error>(());
+        let for_batch = async |_: &mut Tx<'_>, index: usize| Ok::<_, sqlx::Error>(index);
+        let messages = claims.iter().cloned().zip(0..);
+        let mut results = Vec::new();
+        match self {
+            Self::Single => {
+                for (claim, index) in messages {
+                    results.push(deliver(pool, &claim, returning(index)).await);
+                }
+            }
+            Self::Replay => {
+                for (claim, index) in messages {
+                    results.push(replay(pool, &claim, returning(index)).await);
+                }
+            }
+            Self::Join => {
+                let mut tx = pool.begin().await?;
+                for (claim, index) in messages {
+                    results.push(join(&mut tx, &claim, returning(index)).await);
+                }
+                tx.commit().await?;
+            }
+            Self::JoinReplay => {
+                let mut tx = pool.begin().await?;
+                for (claim, index) in messages {
+                    results.push(join_replay(&mut tx, &claim, returning(index)).await);
+                }
+                tx.commit().await?;
+            }
+            Self::Each => {
+                let batch = deliver_each(pool, messages.collect(), for_each).await?;
+                return Ok(batch.outcomes.into_iter().map(Ok).collect());
+            }
+            Self::JoinEach => {
+                let mut tx = pool.begin().await?;
+                let batch = join_each(&mut tx, messages.collect(), for_each).await;
+                tx.commit().await?;
+                return Ok(batch?.outcomes.into_iter().map(Ok).collect());
+            }
+            Self::Batch => results = deliver_batch(pool, claims.iter().cloned().map(Ok), for_batch).await?,
+            Self::ReplayBatch => results = replay_batch(pool, claims.iter().cloned().map(Ok), for_batch).await?,
+        }
+        Ok(results.into_iter().map(without_value).collect())
+    }
+}
+
+fn without_value(result: sqlx::Result<Outcome<usize>>) -> sqlx::Result<Outcome<()>> {
+    Ok(match result? {
+        Outcome::Processed(_) => Outcome::Processed(()),
+        Outcome::Replayed(_) => Outcome::Replayed(()),
+        Outcome::Duplicate => Outcome::Duplicate,
+        Outcome::Stale => Outcome::Stale,
+    })
 }

@@ -21,15 +21,17 @@ use tokio::time::{sleep, timeout};
 use crate::Db;
 use crate::suite::harness::{World, parents_database, random};
 
+/// SQLite has one writer, so it gets fewer versions, and the kills come more often.
+const IS_SQLITE: bool = matches!(<Db as sqlx::Database>::NAME.as_bytes(), b"SQLite");
 const WORKERS: usize = 8;
 const ACCOUNTS: i64 = 100;
-const VERSIONS: i64 = 50;
+const VERSIONS: i64 = if IS_SQLITE { 10 } else { 50 };
 /// The simulated time between two versions of an account, and the delay of a redelivery.
 const INTERVAL: i64 = 1000;
 /// How late a first delivery can be. Longer delays mostly add redeliveries.
 const MAX_DELAY: i64 = 3 * INTERVAL;
 /// The average number of deliveries between two kills.
-const KILL_PERIOD: usize = 500;
+const KILL_PERIOD: usize = if IS_SQLITE { 100 } else { 500 };
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Entry {
@@ -71,7 +73,7 @@ async fn batches_apply_every_version_in_order() {
 
 async fn assert_applied_in_order(batch_size: usize) {
     let (world, mut random) = (World::new().await, random());
-    if world.database.url().starts_with("sqlite") {
+    if IS_SQLITE {
         world.run("PRAGMA journal_mode = WAL").await;
     }
     world.run("CREATE TABLE accounts (id bigint PRIMARY KEY, applied bigint, disorder bigint)").await;

@@ -168,6 +168,8 @@ async fn a_handler_that_ends_the_transaction_never_silently_loses_or_doubles_ano
 async fn work_stays_linear_however_many_messages_fail() {
     const MESSAGES: usize = 96;
     let world = World::new().await;
+    // On a server, a body that takes 100 ms counts as blocked, and its whole group runs again.
+    let _clock = FrozenClock::start();
     for failure in [Act::ReturnError, Act::FailStatement] {
         for period in [1, 2, 7, MESSAGES] {
             let runs = AtomicUsize::new(0);

@@ -85,11 +85,14 @@ async fn duplicates_write_unless_the_binary_log_is_synced() {
     assert_eq!(writes_by_duplicates(&logged).await, [0; 4]);
     assert_eq!(writes_by_duplicates(&ignored).await, [1; 4]);
 
-    for (setting, weak_value) in
-        [("sql_log_bin", 0), ("GLOBAL sync_binlog", 0), ("GLOBAL innodb_flush_log_at_trx_commit", 2)]
-    {
+    for (setting, weak_value) in [
+        ("sql_log_bin", 0),
+        ("GLOBAL sync_binlog", 0),
+        ("GLOBAL sync_binlog", 2),
+        ("GLOBAL innodb_flush_log_at_trx_commit", 2),
+    ] {
         logged.execute(AssertSqlSafe(format!("SET {setting} = {weak_value}"))).await.unwrap();
-        assert_eq!(writes_by_duplicates(&logged).await, [1; 4], "{setting}");
+        assert_eq!(writes_by_duplicates(&logged).await, [1; 4], "{setting} = {weak_value}");
         logged.execute(AssertSqlSafe(format!("SET {setting} = 1"))).await.unwrap();
         assert_eq!(writes_by_duplicates(&logged).await, [0; 4], "{setting}");
     }

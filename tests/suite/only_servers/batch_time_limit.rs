@@ -127,6 +127,17 @@ async fn messages_wait_for_the_claims_that_a_closed_session_still_holds() {
     assert_long_statement_fails_no_message(&world, &world.pool).await;
 }
 
+/// The closed session does not hold the duplicate's claim, so waiting for that one would end at once.
+#[tokio::test]
+async fn messages_wait_for_a_closed_session_although_the_first_is_a_duplicate() {
+    let world = World::new().await;
+    world.deliver("0").await.unwrap();
+    let sleep = format!("SELECT {SLEEP}({LONG})");
+    let results = deliver_stalling(&world.pool, async |tx| tx.execute(AssertSqlSafe(&*sleep)).await.map(drop)).await;
+    assert_eq!(labels(&results), ["duplicate", "processed", "processed"], "{results:?}");
+    assert_eq!((world.effects().await, world.claims().await), (3, 3));
+}
+
 #[tokio::test]
 async fn messages_wait_while_a_closed_session_still_counts_as_a_connection() {
     let world = World::new().await;

@@ -37,7 +37,7 @@ impl ErrorCodes for sqlx::MySql {
             1406, // ER_DATA_TOO_LONG
             3140, // ER_INVALID_JSON_TEXT
             3819, // ER_CHECK_CONSTRAINT_VIOLATED
-            3988, // ER_IMPOSSIBLE_STRING_CONVERSION (MySQL), in place of 1366 for a bound value
+            3988, // ER_IMPOSSIBLE_STRING_CONVERSION (MySQL), for bound text outside a column's character set
         ];
         // MySQL uses this number for an unrelated error with a different SQLSTATE.
         const MARIADB_CONSTRAINT_FAILED: u16 = 4025;

@@ -43,7 +43,7 @@ pub(crate) const WRITERS: u32 = 64;
 pub(crate) const SESSION: &str = "SELECT CAST(connection_id() AS SIGNED)";
 /// Counts the connections to a test's database.
 pub(crate) const SESSIONS: &str = "SELECT count(*) FROM information_schema.processlist WHERE db = database()";
-/// Failing statements and their dispositions. They run after `ERROR_TABLES` and the setup in `disposition.rs`.
+/// Failing statements and their dispositions. They run after `ERROR_TABLES` and the setup in `errors/disposition.rs`.
 pub(crate) const ERRORS: &[(&str, Disposition)] = &[
     ("CREATE TABLE IF NOT EXISTS plans (plan enum('free')); INSERT INTO plans VALUES ('added later')", Retry),
     ("INSERT INTO effects VALUES (repeat('a', 101))", DeadLetter),

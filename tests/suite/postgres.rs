@@ -31,7 +31,7 @@ pub(crate) const WRITERS: u32 = 64;
 pub(crate) const SESSION: &str = "SELECT pg_backend_pid()::bigint";
 /// Counts the connections to a test's database.
 pub(crate) const SESSIONS: &str = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()";
-/// Failing statements and their dispositions. They run after `ERROR_TABLES` and the setup in `disposition.rs`.
+/// Failing statements and their dispositions. They run after `ERROR_TABLES` and the setup in `errors/disposition.rs`.
 pub(crate) const ERRORS: &[(&str, Disposition)] = &[
     ("INSERT INTO effects VALUES (repeat('a', 101))", DeadLetter),
     ("INSERT INTO indexed SELECT string_agg(md5(n::text), '') FROM generate_series(1, 150) AS n", DeadLetter),

@@ -29,7 +29,7 @@ pub(crate) const STATEMENTS: &[(&str, After)] = &[
 ];
 /// How many concurrent writers a test may use. Waiting writers poll for the lock only ten times a second.
 pub(crate) const WRITERS: u32 = 8;
-/// Failing statements and their dispositions. They run after `ERROR_TABLES` and the setup in `disposition.rs`.
+/// Failing statements and their dispositions. They run after `ERROR_TABLES` and the setup in `errors/disposition.rs`.
 pub(crate) const ERRORS: &[(&str, Disposition)] = &[
     ("INSERT INTO typed VALUES (0)", DeadLetter),
     ("INSERT INTO typed VALUES ('text')", DeadLetter),

@@ -34,7 +34,7 @@ impl Disposition {
     /// | the value | PostgreSQL | MySQL, MariaDB | SQLite |
     /// |---|---|---|---|
     /// | is too long | 22001; 54000 with an index name | 1406 | `TOOBIG` |
-    /// | is malformed for its type | 22007, 22008, 22009, 22021, 22P02, 22P05 | 1366, 3140, 3988 | `MISMATCH`, `CONSTRAINT_DATATYPE` |
+    /// | is malformed for its type | 22007, 22008, 22009, 22021, 22P02, 22P05 | 1366, 3140 | `MISMATCH`, `CONSTRAINT_DATATYPE` |
     /// | fails a `CHECK` | 23514 with a constraint name | 3819, 4025 | `CONSTRAINT_CHECK` |
     ///
     /// Everything else is [`Retry`](Self::Retry), so that an outage or a missing column does not drain a queue into its
@@ -47,6 +47,7 @@ impl Disposition {
     /// | `NOT NULL` violation | a migration added a column that the handler does not set yet |
     /// | numeric overflow | a generated id or a counter outgrew its column |
     /// | unknown enum label | the migration that adds it has not run yet |
+    /// | bound text outside a column's character set, on MySQL (3988) | the statement was prepared before the column was widened |
     /// | `ColumnDecode` | the handler's query selects the wrong type |
     ///
     /// Give every consumer an attempt limit, and use [`dead_letter`] where you know that such an error is permanent.

@@ -1,6 +1,7 @@
 //! The safe loop under "Nested transactions".
 
 mod joined;
+mod widened;
 
 use idempotent_runtime::{Claim, Outcome, dead_letter, deliver, is_transient, migrate};
 use servers::{Database, Server};

@@ -59,6 +59,7 @@ pub(crate) const ERRORS: &[(&str, Disposition)] = &[
     ("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = 'Data too long'", Retry),
     ("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1290, MESSAGE_TEXT = 'Data too long'", Retry),
     ("SIGNAL SQLSTATE '22007' SET MYSQL_ERRNO = 1292, MESSAGE_TEXT = 'Data too long'", Retry),
+    ("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 3988, MESSAGE_TEXT = 'Data too long'", Retry),
     ("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 4025, MESSAGE_TEXT = 'Data too long'", Retry),
 ];
 /// Like `ERRORS`, with a value to bind to each statement.
@@ -66,15 +67,13 @@ pub(crate) const BOUND_ERRORS: &[(&str, &str, Disposition)] = &[
     ("INSERT INTO parents VALUES (?)", "text", DeadLetter),
     ("INSERT INTO children VALUES (1, ?)", "-1", DeadLetter),
     ("INSERT INTO narrow (latin) VALUES (?)", "too long", DeadLetter),
-    ("INSERT INTO narrow (latin) VALUES (?)", "Łódź", DeadLetter),
-    ("INSERT INTO narrow (basic) VALUES (?)", "😅", DeadLetter),
     ("UPDATE exhausted SET body = ? WHERE id = 127", "{", DeadLetter),
     ("INSERT INTO narrow (plan) VALUES (?)", "added later", Retry),
     ("INSERT INTO narrow (day) VALUES (?)", "2026-02-30", Retry),
 ];
 /// Creates the tables that `ERRORS` and `BOUND_ERRORS` need.
 pub(crate) const ERROR_TABLES: &str = "
-    CREATE TABLE narrow (latin varchar(4) CHARSET latin1, basic varchar(4) CHARSET utf8mb3, plan enum('free'), day date);
+    CREATE TABLE narrow (latin varchar(4) CHARSET latin1, plan enum('free'), day date);
     CREATE TABLE partitioned (id int) PARTITION BY RANGE (id) (PARTITION negative VALUES LESS THAN (0));
     CREATE TABLE exhausted (id tinyint AUTO_INCREMENT PRIMARY KEY, name text, body json);
     INSERT INTO exhausted VALUES (127, 'last', NULL)";

@@ -32,12 +32,13 @@ impl ErrorCodes for sqlx::MySql {
     fn fault(error: &dyn DatabaseError) -> Option<Fault> {
         // ER_TRUNCATED_WRONG_VALUE (1292) is left out: MySQL also raises it for unrelated rows when a statement compares
         // a text column with a number. So is WARN_DATA_TRUNCATED (1265), which also reports an unknown enum label.
-        const INVALID_VALUE: [u16; 5] = [
+        // A valid message can get ER_IMPOSSIBLE_STRING_CONVERSION (3988) too: after a column's character set is widened,
+        // MySQL goes on raising it for the statements that a connection had already prepared.
+        const INVALID_VALUE: [u16; 4] = [
             1366, // ER_TRUNCATED_WRONG_VALUE_FOR_FIELD
             1406, // ER_DATA_TOO_LONG
             3140, // ER_INVALID_JSON_TEXT
             3819, // ER_CHECK_CONSTRAINT_VIOLATED
-            3988, // ER_IMPOSSIBLE_STRING_CONVERSION (MySQL), for bound text outside a column's character set
         ];
         // MySQL uses this number for an unrelated error with a different SQLSTATE.
         const MARIADB_CONSTRAINT_FAILED: u16 = 4025;
@@ -117,12 +118,14 @@ mod tests {
         // Lost connections.
         (&[1152, 1158, 1159, 1160, 1161, 1927, 3169, 4031], TRANSIENT, Unknown),
         // Rejected values, rows and statements.
-        (&[1366, 1406, 3140, 3819, 3988], REJECTED, Unknown),
+        (&[1366, 1406, 3140, 3819], REJECTED, Unknown),
         (&[1062], LASTING, UniqueViolation),
         (&[1644], LASTING, RowRejected),
         (&[1054, 1146, 1176], LASTING, MissingTable),
         // Errors that a valid message can get: NOT NULL, overflow, enum labels, comparisons, stored JSON, foreign keys and partitions.
         (&[1048, 1364, 1264, 1690, 1265, 1267, 1292, 3141, 1451, 1452, 1526], LASTING, Unknown),
+        // Bound text outside the character set that a column had when the statement was prepared.
+        (&[3988], LASTING, Unknown),
         // Missing rights, existing objects, bad syntax, a full table, a failed commit and a missing savepoint.
         (&[1044, 1045, 1142, 1050, 1060, 1061, 1064, 1114, 1180, 1305], LASTING, Unknown),
     ];

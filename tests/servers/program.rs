@@ -100,16 +100,22 @@ ready() { pg_isready --host=127.0.0.1 --port="$port"; }
 "#,
 };
 
-/// Erlang distribution is off, because its `epmd` daemon would outlive the test. Debian's `rabbitmq-server` wrapper
-/// logs to `/var/log`, so this runs the wrapped script. `IDEMPOTENT_TEST_RABBITMQ_SERVER` selects another one, and
-/// `IDEMPOTENT_TEST_RABBITMQ_CONFIG` adds settings, such as `default_queue_type = quorum`.
+/// Erlang distribution is off, because its `epmd` daemon would listen on every interface and outlive the test. Once a
+/// minute, the broker runs another `erl` to bring `epmd` back, so those flags are in `ERL_FLAGS`, which that one inherits.
+///
+/// Debian's `rabbitmq-server` wrapper logs to `/var/log`, so this runs the wrapped script.
+/// `IDEMPOTENT_TEST_RABBITMQ_SERVER` selects another one, and `IDEMPOTENT_TEST_RABBITMQ_CONFIG` adds settings, such as
+/// `default_queue_type = quorum`.
 pub(crate) const RABBITMQ: Program = Program {
     package: "rabbitmq-server",
     account: "rabbitmq",
     url: "amqp://tests@127.0.0.1/%2f",
     script: r#"
 stop_signal=KILL
-prepare() { echo '{lookup, [file]}.' >inetrc; } # No DNS lookups.
+prepare() {
+    echo '{lookup, [file]}.' >inetrc # No DNS lookups.
+    touch flags
+}
 serve() {
     cat >rabbitmq.conf <<END
 listeners.tcp.1 = 127.0.0.1:$port
@@ -123,7 +129,8 @@ END
     export RABBITMQ_CONFIG_FILE="$PWD/rabbitmq.conf" RABBITMQ_CONF_ENV_FILE=/dev/null
     export RABBITMQ_ENABLED_PLUGINS_FILE="$PWD/plugins" RABBITMQ_MNESIA_BASE="$PWD" RABBITMQ_LOG_BASE="$PWD"
     export RABBITMQ_SCHEDULER_BIND_TYPE=u # Otherwise every broker is pinned to the first core.
-    export RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS="+S 1 -noinput -sname tests@localhost -start_epmd false -dist_listen false -erl_epmd_port 1"
+    export ERL_FLAGS="-start_epmd false -dist_listen false -erl_epmd_port 1"
+    export RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS="+S 1 -noinput -sname tests@localhost -args_file $PWD/flags"
     exec "${IDEMPOTENT_TEST_RABBITMQ_SERVER:-/usr/lib/rabbitmq/bin/rabbitmq-server}"
 }
 # The port opens before the broker has finished starting. The log has this line once for each start.

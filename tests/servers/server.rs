@@ -1,8 +1,8 @@
 //! Starts, stops and restarts database servers and brokers.
 
-use std::env;
 use std::net::Ipv4Addr;
 use std::path::Path;
+use std::{env, fs};
 
 use sqlx::{AnyConnection, AssertSqlSafe, Connection as _, Executor as _};
 use tokio::sync::OnceCell;
@@ -178,6 +178,15 @@ impl Server {
     pub async fn restart(&mut self) {
         let start = format!("start {}", self.url.port().expect("a port"));
         self.process.as_mut().expect("a private server").run(&start).await;
+    }
+
+    /// Stops a RabbitMQ broker, and starts it again with more flags for `erl`, such as `-rabbit SETTING VALUE`.
+    ///
+    /// This stands in for `rabbitmqctl`, which cannot reach a broker without Erlang distribution.
+    pub async fn restart_rabbitmq_with(&mut self, flags: &str) {
+        self.stop().await;
+        fs::write(self.directory().join("flags"), flags).expect("failed to write the flags");
+        self.restart().await;
     }
 }
 

@@ -1,12 +1,12 @@
 //! Tests for the test servers and the proxy.
 
 use std::collections::BTreeSet;
-use std::env;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 use std::time::Duration;
+use std::{env, fs};
 
-use servers::{Cut, Database, Proxy, Server, free_port};
+use servers::{Cut, Database, Proxy, Server, eventually, free_port};
 use sqlx::{AnyConnection, Connection as _, Executor as _};
 
 async fn connect(url: &str) -> sqlx::Result<AnyConnection> {
@@ -111,6 +111,21 @@ async fn a_proxy_cuts_one_connection() {
         proxy.cut(Cut::Bytes(10));
         connect(proxy.url()).await.unwrap_err();
         assert_eq!(rows(proxy.url()).await, 1);
+    }
+}
+
+/// The broker makes this call by itself once a minute.
+#[tokio::test]
+async fn rabbitmq_starts_no_epmd() {
+    let mut broker = Server::rabbitmq().await;
+    broker.restart_rabbitmq_with(r#"-eval 'rabbit_nodes:ensure_epmd(), file:make_dir("called")'"#).await;
+    eventually("the call has returned", async || broker.directory().join("called").exists()).await;
+
+    let home = format!("HOME={}", broker.directory().display());
+    for process in fs::read_dir("/proc").unwrap().flatten() {
+        let read = |name| fs::read_to_string(process.path().join(name)).unwrap_or_default();
+        let is_the_brokers = read("environ").split('\0').any(|variable| variable == home);
+        assert!(!(is_the_brokers && read("comm").trim() == "epmd"), "{}", process.path().display());
     }
 }
 

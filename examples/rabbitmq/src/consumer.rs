@@ -7,12 +7,13 @@ use consumer_support::{RetryPolicy, Shutdown, Verdict, outage, with_timeout};
 use futures_util::StreamExt as _;
 use idempotent_runtime::dead_letter;
 use lapin::message::Delivery;
-use lapin::options::{BasicAckOptions, BasicConsumeOptions, BasicQosOptions, BasicRejectOptions, ConfirmSelectOptions};
+use lapin::options::{BasicAckOptions, BasicConsumeOptions, BasicQosOptions, BasicRejectOptions};
 use lapin::types::FieldTable;
 use lapin::{Channel, Connection, ConnectionProperties};
 use sqlx::PgPool;
 
 use crate::handler::grant_credit;
+use crate::publisher::Publisher;
 use crate::queues::{self, CREDITS, REPLY_SUCCESS};
 
 /// How many messages are processed at once. The broker sends no more until one is settled.
@@ -29,9 +30,10 @@ impl Consumer {
     /// Consumes until shutdown, and reconnects whenever the subscription ends.
     pub(crate) async fn run(&self, url: &str) -> anyhow::Result<()> {
         let connect = || async { with_timeout(self.connect(url)).await? };
-        let (mut connection, mut channel) = connect().await.context("cannot set up the queues at AMQP_URL")?;
+        let (mut connection, mut channel, mut publisher) =
+            connect().await.context("cannot set up the queues at AMQP_URL")?;
         loop {
-            if let Err(error) = self.consume(&channel).await {
+            if let Err(error) = self.consume(&channel, publisher).await {
                 eprintln!("the subscription failed: {error}");
             }
             // This only fails if the connection is gone or stalled. Either way, unsettled messages are requeued.
@@ -40,22 +42,21 @@ impl Consumer {
                 return Ok(());
             }
             tokio::time::sleep(RECONNECT_DELAY).await;
-            (connection, channel) = outage::retry(&self.shutdown, "RabbitMQ", connect).await?;
+            (connection, channel, publisher) = outage::retry(&self.shutdown, "RabbitMQ", connect).await?;
         }
     }
 
-    async fn connect(&self, url: &str) -> anyhow::Result<(Connection, Channel)> {
+    async fn connect(&self, url: &str) -> anyhow::Result<(Connection, Channel, Publisher)> {
         let connection = Connection::connect(url, ConnectionProperties::default()).await?;
         queues::declare_dead_letters(&connection).await?;
         let channel = connection.create_channel().await?;
         queues::declare(&channel, &self.policy).await?;
-        channel.confirm_select(ConfirmSelectOptions::default()).await?;
         channel.basic_qos(PREFETCH, BasicQosOptions::default()).await?;
-        Ok((connection, channel))
+        Ok((connection, channel, Publisher::connect(url).await?))
     }
 
     /// Returns when the subscription ends or a shutdown is requested, once the messages in flight are finished.
-    async fn consume(&self, channel: &Channel) -> anyhow::Result<()> {
+    async fn consume(&self, channel: &Channel, publisher: Publisher) -> anyhow::Result<()> {
         let options = BasicConsumeOptions::default();
         let subscribe = channel.basic_consume(CREDITS.into(), "".into(), options, FieldTable::default());
         let deliveries = with_timeout(subscribe).await??;
@@ -66,7 +67,7 @@ impl Consumer {
             .take_until(stop.cancelled())
             .for_each_concurrent(usize::from(PREFETCH), async |received| match received {
                 Ok(delivery) => {
-                    if let Err(error) = self.process(channel, &delivery).await {
+                    if let Err(error) = self.process(&publisher, &delivery).await {
                         eprintln!("failed to settle a message, so it will be delivered again: {error}");
                         // The message holds its prefetch slot until the channel closes.
                         stop.cancel();
@@ -79,7 +80,7 @@ impl Consumer {
         Ok(with_timeout(channel.close(REPLY_SUCCESS, "".into())).await??)
     }
 
-    async fn process(&self, channel: &Channel, delivery: &Delivery) -> anyhow::Result<()> {
+    async fn process(&self, publisher: &Publisher, delivery: &Delivery) -> anyhow::Result<()> {
         let result = match serde_json::from_slice(&delivery.data) {
             // The message keeps its prefetch slot while this waits for the database, so an outage pauses the queue.
             Ok(event) => outage::retry_message(&self.shutdown, || grant_credit(&self.pool, &event)).await?,
@@ -97,7 +98,7 @@ impl Consumer {
             Err(error) => match self.policy.verdict(attempt, &error) {
                 Verdict::RetryAfter(delay) => {
                     println!("{kind}: retrying in {delay:?}: {error}");
-                    self.retry_later(channel, delivery, delay).await?;
+                    self.retry_later(publisher, delivery, delay).await?;
                 }
                 Verdict::DeadLetter => {
                     println!("{kind}: dead letter: {error}");
@@ -108,8 +109,8 @@ impl Consumer {
         Ok(())
     }
 
-    async fn retry_later(&self, channel: &Channel, delivery: &Delivery, delay: Duration) -> anyhow::Result<()> {
-        if with_timeout(queues::publish_retry(channel, delivery, delay)).await?? {
+    async fn retry_later(&self, publisher: &Publisher, delivery: &Delivery, delay: Duration) -> anyhow::Result<()> {
+        if with_timeout(publisher.publish_retry(delivery, delay)).await?? {
             with_timeout(delivery.ack(BasicAckOptions::default())).await??;
         } else {
             eprintln!("the retry queue is full or missing, so the message waits in the consumer");

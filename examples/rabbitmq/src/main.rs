@@ -9,6 +9,7 @@
 
 mod consumer;
 mod handler;
+mod publisher;
 mod queues;
 
 use consumer_support::{RetryPolicy, load_timeout, open_database, required_setting, run_until_shutdown};

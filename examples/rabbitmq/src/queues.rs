@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use consumer_support::RetryPolicy;
 use lapin::message::Delivery;
-use lapin::options::{BasicPublishOptions, QueueDeclareOptions};
+use lapin::options::QueueDeclareOptions;
 use lapin::types::{AMQPValue, FieldTable};
-use lapin::{BasicProperties, Channel, Confirmation, Connection, ErrorKind};
+use lapin::{BasicProperties, Channel, Connection, ErrorKind};
 
 pub(crate) const CREDITS: &str = "credits";
 const DEAD_LETTERS: &str = "credits.dead";
@@ -29,11 +29,15 @@ const DELIVERY_LIMIT: i32 = 100;
 /// Declares the dead-letter queue as a classic queue, whatever the broker's default type. An existing one is kept.
 ///
 /// From RabbitMQ 4, a quorum queue deletes a message on its 21st requeue, and looking at a dead letter requeues it.
+///
+/// If a policy limits the queue's length, it refuses new dead letters instead of dropping its oldest. They wait in
+/// `credits`, count toward any limit of that queue, and arrive some minutes after there is room.
 pub(crate) async fn declare_dead_letters(connection: &Connection) -> lapin::Result<()> {
     // A refused declaration closes its channel.
     let channel = connection.create_channel().await?;
     let mut arguments = FieldTable::default();
     arguments.insert("x-queue-type".into(), AMQPValue::LongString("classic".into()));
+    arguments.insert("x-overflow".into(), AMQPValue::LongString("reject-publish".into()));
     let Err(error) = channel.queue_declare(DEAD_LETTERS.into(), QueueDeclareOptions::durable(), arguments).await else {
         return channel.close(REPLY_SUCCESS, "".into()).await;
     };
@@ -41,8 +45,10 @@ pub(crate) async fn declare_dead_letters(connection: &Connection) -> lapin::Resu
         return Err(error);
     }
     eprintln!(
-        "keeping the existing `{DEAD_LETTERS}`. If it is a quorum queue on RabbitMQ 4, give it a policy with \
-         `delivery-limit` {}, or it deletes a dead letter on its 21st requeue: {error}",
+        "keeping the existing `{DEAD_LETTERS}`, which needs a policy to keep its dead letters. Set `overflow` to \
+         `reject-publish`, or a length limit drops the oldest. If it is a quorum queue on RabbitMQ 4, also set \
+         `delivery-limit` to {}, or it deletes a dead letter on its 21st requeue. Only one policy applies to a \
+         queue, so if it has one, add these to that: {error}",
         i32::MAX
     );
     Ok(())
@@ -83,7 +89,7 @@ fn quorum_queue_arguments(target: &str) -> FieldTable {
     arguments
 }
 
-fn retry_queue(delay: Duration) -> String {
+pub(crate) fn retry_queue(delay: Duration) -> String {
     format!("{CREDITS}.retry.{}", delay.as_millis())
 }
 
@@ -94,21 +100,11 @@ pub(crate) fn attempt(delivery: &Delivery) -> u32 {
     failed.unwrap_or(0).saturating_add(1)
 }
 
-/// Copies a message to the retry queue for `delay`. Returns whether the broker has stored the copy.
-pub(crate) async fn publish_retry(channel: &Channel, delivery: &Delivery, delay: Duration) -> lapin::Result<bool> {
-    // Without `mandatory`, the broker would confirm and discard a message for a queue that was deleted.
-    let options = BasicPublishOptions { mandatory: true, ..BasicPublishOptions::default() };
-    let queue = retry_queue(delay).into();
-    let confirmation =
-        channel.basic_publish("".into(), queue, options, &delivery.data, retry_properties(delivery)).await?;
-    Ok(matches!(confirmation.await?, Confirmation::Ack(None)))
-}
-
 /// Counts the attempt, and keeps the properties that describe the message.
 ///
 /// Those that the broker acts on are left out. It would refuse another account's `user_id`, cut the delay short for an
 /// `expiration`, route extra copies for `CC`, and could mistake the history in `x-death` for a loop.
-fn retry_properties(delivery: &Delivery) -> BasicProperties {
+pub(crate) fn retry_properties(delivery: &Delivery) -> BasicProperties {
     let original = &delivery.properties;
     let mut headers = original.headers().clone().unwrap_or_default().inner().clone();
     headers.retain(|name, _| !matches!(name.as_str(), "CC" | "x-death" | "x-delivery-count"));

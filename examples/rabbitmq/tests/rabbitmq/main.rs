@@ -1,5 +1,7 @@
 //! Runs the consumer against PostgreSQL and a RabbitMQ broker.
 
+mod busy;
+
 use std::time::{Duration, Instant};
 
 use lapin::options::{

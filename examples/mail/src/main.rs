@@ -1,6 +1,8 @@
 //! A webhook that records a payment and mails a receipt after the commit.
 //!
-//! Settings: `DATABASE_URL`, `LISTEN` (default `127.0.0.1:3000`) and `SMTP_PORT` of a local relay (default 25).
+//! Settings: `DATABASE_URL`, `LISTEN` (default `127.0.0.1:3000`), `SMTP_PORT` of a local relay (default 25), and
+//! `SMTP_TIMEOUT_MS` for each mail (default ten minutes).
+//!
 //! Events that can never be processed go to the table `dead_letters`. Send this twice, and one mail goes out:
 //!
 //! ```sh
@@ -10,6 +12,7 @@
 //! It does not authenticate requests: verify your provider's signature before exposing it.
 
 use std::env;
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -23,13 +26,16 @@ use serde::{Deserialize, Serialize};
 use sqlx::{PgPool, PgTransaction};
 use tokio::time::timeout;
 
-type Mailer = AsyncSmtpTransport<Tokio1Executor>;
-
-/// Limits each call to the relay or the database. lettre's own timeout covers only connecting.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const DATABASE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A slow relay may already have the mail, so giving up sends it again. RFC 5321, section 4.5.3.2.6, advises this limit.
+const DEFAULT_SMTP_TIMEOUT: Duration = Duration::from_mins(10);
+/// How long a shutdown waits for the relay, for the same reason. Kubernetes sends `SIGKILL` after 30 seconds by default.
+const GRACE_PERIOD: Duration = Duration::from_secs(25);
 const CONCURRENT_MAILS: usize = 8;
 
+/// These statements run as one transaction. Without the lock, they can fail when two instances start at once.
 const TABLES: &str = "
+    SELECT pg_advisory_xact_lock(1);
     CREATE TABLE IF NOT EXISTS payments (cents bigint NOT NULL);
     CREATE TABLE IF NOT EXISTS dead_letters (hash bytea PRIMARY KEY, body bytea NOT NULL, error text NOT NULL)";
 
@@ -52,6 +58,25 @@ async fn record_payment(tx: &mut PgTransaction<'_>, event: &Paid) -> sqlx::Resul
     Ok(())
 }
 
+#[derive(Clone, Debug)]
+struct Mailer {
+    transport: AsyncSmtpTransport<Tokio1Executor>,
+    /// lettre's own timeout covers only connecting.
+    timeout: Duration,
+}
+
+impl Mailer {
+    fn from_env() -> anyhow::Result<Self> {
+        let port = env::var("SMTP_PORT").map_or(Ok(25), |port| port.parse()).context("invalid SMTP_PORT")?;
+        let transport = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous("127.0.0.1").port(port).build();
+        let Ok(millis) = env::var("SMTP_TIMEOUT_MS") else {
+            return Ok(Self { transport, timeout: DEFAULT_SMTP_TIMEOUT });
+        };
+        let millis: NonZeroU64 = millis.parse().context("SMTP_TIMEOUT_MS must be a positive integer")?;
+        Ok(Self { transport, timeout: Duration::from_millis(millis.get()) })
+    }
+}
+
 #[derive(Deserialize, Serialize)]
 struct SendReceipt {
     to: Address,
@@ -68,7 +93,7 @@ impl TaskHandler for SendReceipt {
             .subject("Your receipt")
             .body(format!("We received {} cents.", self.cents))?;
         let mailer = context.get_ext::<Mailer>().context("no mailer")?;
-        timeout(TIMEOUT, mailer.send(mail)).await.context("the SMTP relay timed out")??;
+        timeout(mailer.timeout, mailer.transport.send(mail)).await.context("the SMTP relay timed out")??;
         anyhow::Ok(())
     }
 }
@@ -77,7 +102,7 @@ impl TaskHandler for SendReceipt {
 ///
 /// Check that your provider redelivers after any other status. If it does not, start from `examples/webhook`.
 async fn webhook(State(pool): State<PgPool>, body: Bytes) -> StatusCode {
-    let Ok(result) = timeout(TIMEOUT, process_or_dead_letter(&pool, &body)).await else {
+    let Ok(result) = timeout(DATABASE_TIMEOUT, process_or_dead_letter(&pool, &body)).await else {
         eprintln!("the database timed out");
         return StatusCode::SERVICE_UNAVAILABLE;
     };
@@ -107,13 +132,12 @@ async fn process_or_dead_letter(pool: &PgPool, body: &[u8]) -> sqlx::Result<()> 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt::init();
+    let mailer = Mailer::from_env()?;
     let pool = PgPool::connect(&env::var("DATABASE_URL").context("set DATABASE_URL")?).await?;
     sqlx::raw_sql(TABLES).execute(&pool).await?;
     idempotent_runtime::migrate(&pool).await?;
     tokio::spawn(idempotent_runtime::purge_every(pool.clone(), Duration::from_hours(1)));
 
-    let smtp_port = env::var("SMTP_PORT").map_or(Ok(25), |port| port.parse()).context("invalid SMTP_PORT")?;
-    let mailer: Mailer = Mailer::builder_dangerous("127.0.0.1").port(smtp_port).build();
     let worker = WorkerOptions::default()
         .pg_pool(pool.clone())
         .add_extension(mailer)
@@ -122,6 +146,7 @@ async fn main() -> anyhow::Result<()> {
         .local_queue(LocalQueueConfig::default().with_size(CONCURRENT_MAILS)) // drains a backlog without pausing
         .heartbeat_interval(Duration::from_secs(30)) // enables recovery of a killed worker's jobs
         .on(JobRecovery, |_| async { JobRecoveryResult::FailWithBackoff }) // counts a crash as an attempt
+        .shutdown_grace_period(GRACE_PERIOD)
         .init() // creates the queue's schema
         .await?;
 

@@ -1,5 +1,7 @@
 //! Runs the guide's mail program against PostgreSQL and a local SMTP stand-in.
 
+mod busy;
+
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,7 +11,7 @@ use std::thread;
 use servers::{Database, Service, eventually, free_port};
 use sqlx::{Executor as _, PgPool};
 
-const GUIDE: &str = include_str!("../../../idempotent-runtime/src/guide/services.md");
+const GUIDE: &str = include_str!("../../../../idempotent-runtime/src/guide/services.md");
 
 fn guide_block(language: &str) -> &'static str {
     GUIDE.split("```").find_map(|block| block.strip_prefix(language)).unwrap().trim_start()
@@ -18,34 +20,47 @@ fn guide_block(language: &str) -> &'static str {
 #[test]
 fn the_guide_shows_this_programs_handler() {
     let handler = guide_block("rust,no_run");
-    assert!(handler.contains("async fn record_payment") && include_str!("../src/main.rs").contains(handler));
+    assert!(handler.contains("async fn record_payment") && include_str!("../../src/main.rs").contains(handler));
 }
 
-/// Accepts mails on one SMTP connection and reports their bodies.
-fn receive(mut stream: &TcpStream, mails: &mpsc::Sender<String>) -> io::Result<()> {
+/// Accepts mails on one SMTP connection and passes each body to `accept` before it confirms the mail.
+fn receive(mut stream: &TcpStream, accept: impl Fn(String)) -> io::Result<()> {
     stream.write_all(b"220 ready\r\n")?;
     let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
     while let Some(command) = lines.next() {
         if command == "DATA" {
             stream.write_all(b"354 go on\r\n")?;
             let mail = lines.by_ref().take_while(|line| line != ".");
-            mails.send(mail.skip_while(|line| !line.is_empty()).collect()).unwrap();
+            accept(mail.skip_while(|line| !line.is_empty()).collect());
         }
         stream.write_all(b"250 ok\r\n")?;
     }
     Ok(())
 }
 
-/// Returns the program, its address and its database.
-async fn start(relay: &TcpListener) -> (Service, String, PgPool) {
-    let database = Database::postgres().await;
+/// Returns the program, which has not started yet, and its address.
+fn program(relay: &TcpListener, database: &Database) -> (Service, String) {
     let address = format!("127.0.0.1:{}", free_port());
-    let mut service = Service::new(env!("CARGO_BIN_EXE_mail"))
+    let service = Service::new(env!("CARGO_BIN_EXE_mail"))
         .env("DATABASE_URL", database.url())
         .env("LISTEN", &address)
         .env("SMTP_PORT", relay.local_addr().unwrap().port().to_string());
+    (service, address)
+}
+
+/// Returns the program, its address and its database.
+async fn start(relay: &TcpListener) -> (Service, String, PgPool) {
+    let database = Database::postgres().await;
+    let (mut service, address) = program(relay, &database);
     service.start_until("listening").await;
     (service, address, PgPool::connect(database.url()).await.unwrap())
+}
+
+async fn post(address: &str, id: &str, cents: i64) -> reqwest::StatusCode {
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let request = client.post(format!("http://{address}/webhook")).header("content-type", "application/json");
+    let body = format!(r#"{{"id": "{id}", "email": "ada@example.com", "cents": {cents}}}"#);
+    request.body(body).send().await.unwrap().status()
 }
 
 async fn enqueue(pool: &PgPool, mails: i32, max_attempts: i16) {
@@ -68,6 +83,7 @@ async fn stalled_connections_time_out_and_the_backlog_drains() {
     // With no notifications, eight jobs for each poll would not finish before the test gives up.
     service.kill().await;
     enqueue(&pool, 1000, 25).await;
+    let mut service = service.env("SMTP_TIMEOUT_MS", "10000");
     service.start_until("listening").await;
 
     let (sender, mails) = mpsc::channel();
@@ -79,12 +95,22 @@ async fn stalled_connections_time_out_and_the_backlog_drains() {
         }
         for stream in relay.incoming().flatten() {
             let sender = sender.clone();
-            thread::spawn(move || receive(&stream, &sender));
+            thread::spawn(move || receive(&stream, |mail| sender.send(mail).unwrap()));
         }
     });
     service.wait_for("the SMTP relay timed out", 8).await;
     wait_until(&pool, "SELECT count(*) = 0 FROM graphile_worker.jobs").await;
     assert_eq!(mails.try_iter().count(), 1000);
+}
+
+#[tokio::test]
+async fn an_invalid_timeout_is_named_in_the_error() {
+    for value in ["0", "", "-1", "10s"] {
+        let mut service = Service::new(env!("CARGO_BIN_EXE_mail")).env("SMTP_TIMEOUT_MS", value);
+        service.start();
+        assert!(!service.wait().await.success());
+        assert_eq!(service.count("SMTP_TIMEOUT_MS must be a positive integer"), 1);
+    }
 }
 
 #[tokio::test]
@@ -110,17 +136,12 @@ async fn each_committed_payment_gets_one_mail() {
     let is_up = relay_is_up.clone();
     thread::spawn(move || {
         for stream in relay.incoming().flatten().filter(|_| is_up.load(Ordering::SeqCst)) {
-            let _ = receive(&stream, &sender);
+            let _ = receive(&stream, |mail| sender.send(mail).unwrap());
         }
     });
 
     let count = async |sql: &'static str| sqlx::query_scalar::<_, i64>(sql).fetch_one(&pool).await.unwrap();
-    let post = async |id: &str, cents: i64| {
-        let client = reqwest::Client::builder().no_proxy().build().unwrap();
-        let request = client.post(format!("http://{address}/webhook")).header("content-type", "application/json");
-        let body = format!(r#"{{"id": "{id}", "email": "ada@example.com", "cents": {cents}}}"#);
-        request.body(body).send().await.unwrap().status()
-    };
+    let post = async |id: &str, cents: i64| post(&address, id, cents).await;
 
     // The first job has a single attempt, which it spends while the relay is down.
     pool.execute(

@@ -15,8 +15,9 @@ use sqlx::PgPool;
 use crate::handler::{Invoice, write};
 use crate::queue::{QUEUE, postpone};
 
-/// Less than the pool's ten connections, so that one is always free for the heartbeat.
-const CONCURRENCY: usize = 8;
+/// While apalis 1.0 stops, it buffers only `batch_size * 4` events, and hangs at the next. Each running job adds one.
+/// This must also be less than the pool's ten connections, so that one is always free for the heartbeat.
+const CONCURRENCY: usize = 4;
 const WAKE_INTERVAL: Duration = Duration::from_millis(500);
 /// apalis counts an attempt whenever a worker dies or loses the database, but then ignores the limit.
 const SPARE_DELIVERIES: u32 = 3;
@@ -41,6 +42,9 @@ impl Worker {
         let config = Config::default().queue(QUEUE).heartbeat_interval(Duration::from_secs(1)).missed_heartbeats(3);
         // apalis sends no heartbeats while fetched jobs wait for a free slot, so fetch them one at a time.
         let config = config.batch_size(1);
+        // The fetch already reserves a job for this worker, as `Queued`. Marking it `Running` would be a second event,
+        // for which `CONCURRENCY` leaves no room.
+        let config = config.lock_tasks(false);
         let storage = PostgresStorage::<Vec<u8>>::new(&self.pool).with_config(config).with_codec(RawBytes);
         // Reusing a dead worker's name would keep its heartbeat going, and its jobs would never be released.
         let name = format!("worker-{:x}", fastrand::u64(..));

@@ -100,6 +100,34 @@ async fn an_outage_causes_no_dead_letters_and_shutdown_finishes_running_jobs() {
 }
 
 #[tokio::test]
+async fn shutdown_finishes_the_running_jobs_when_every_slot_is_in_use() {
+    let database = PostgresFixture::start().await;
+    let mut worker = start_worker(&database, "25").await;
+    database.wait_for(DONE, 100).await;
+
+    let lock = database.block_writes("invoices").await;
+    for number in 0..50 {
+        enqueue(&database, &invoice(&format!("busy_{number}"))).await;
+    }
+    // With jobs waiting, a worker that has sent two heartbeats since its last fetch has no free slot.
+    let is_full = "
+        SELECT count(*) FROM apalis.workers
+        WHERE last_seen > (SELECT max(lock_at) FROM apalis.jobs WHERE status <> 'Done') + interval '2 seconds'";
+    database.wait_for(is_full, 1).await;
+    let running = database.number("SELECT count(*) FROM apalis.jobs WHERE status IN ('Queued', 'Running')").await;
+    assert!(running >= 4, "{running}");
+    worker.shut_down_while_blocked("TERM", lock).await;
+    assert_eq!((database.number(DONE).await, database.number(EFFECTS).await), (100 + running, 100 + running));
+
+    // This start queues the first 100 invoices again.
+    worker.start_until(READY).await;
+    database.wait_for(DONE, 250).await;
+    assert_eq!(database.number("SELECT max(attempts) FROM apalis.jobs").await, 1);
+    assert_eq!(database.number("SELECT count(DISTINCT (month, customer)) FROM invoices").await, 150);
+    assert_eq!(counts(&database, &worker).await, "250 messages, 0 failing, 0 kills, 150 effects");
+}
+
+#[tokio::test]
 async fn the_worker_wakes_up_after_an_empty_fetch_that_outlasts_its_heartbeat() {
     let database = PostgresFixture::start().await;
     let worker = start_worker(&database, "25").await;

@@ -68,7 +68,8 @@ impl Consumer {
         }
         self.settle_all(rejected).await;
 
-        // No further messages are pulled while this waits for the database.
+        // No further batch is taken while this waits for the database. async-nats can still pull in the background,
+        // which uses up some of those messages' attempts.
         while !batch.messages().is_empty() {
             let results = outage::retry_batch(&self.shutdown, || grant_credits(&self.pool, batch.events())).await?;
             self.settle_all(batch.take_finished(results)).await;

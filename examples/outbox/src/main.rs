@@ -12,6 +12,7 @@
 //!
 //! The server must run with `sync_interval: always`, as in that file, to keep acknowledged deposits through a power
 //! failure. That setting needs NATS 2.10 or later. To try the example on an older server, use `nats-server -js`.
+//! A cluster needs 2.10.19 or later. On an older one, a rolling restart can delete the dead letters.
 //!
 //! Failures are tried `MAX_ATTEMPTS` times (default: 12). After that, an incoming message moves to `dead.{subject}`,
 //! as an invalid one does immediately, and an outgoing deposit stays in the `outbox` table. A message that keeps

@@ -8,8 +8,13 @@
 //! `MAX_ATTEMPTS`, and dead letters go to the `sqs_dead_letters` table. So does a dead letter that would look like a
 //! duplicate when it is received again. `RETRY_DELAY_MS` sets the first delay.
 //!
+//! A poll that is dropped at shutdown can use up a receive. With a limit of 1, a good message can then become a dead
+//! letter without running, so follow [AWS's advice on `maxReceiveCount`][redrive].
+//!
 //! A `key` keeps no order: if message 2 of a batch fails, this consumer applies 1, 3, 2. On a FIFO queue, deliver the
 //! messages singly instead, and after a failure hand back the rest of that message group.
+//!
+//! [redrive]: https://docs.aws.amazon.com/AWSSimpleQueueService/latest/SQSDeveloperGuide/sqs-dead-letter-queues.html
 
 mod client;
 mod consumer;

@@ -7,7 +7,7 @@
 //! | page | covers |
 //! |---|---|
 //! | [Tutorial](tutorial) | From an empty folder to a webhook that is ready to deploy |
-//! | [Guarantees](guarantees) | The terms, what you can rely on, and the limits |
+//! | [Guarantees](guarantees) | The terms, what you can rely on, the rules for a handler, and the limits |
 //! | [Keys](keys) | Choosing a key, a consumer name and a retention |
 //! | [Errors](errors) | Which failures to retry, and which to dead-letter |
 //! | [Testing](testing) | Testing a handler against a database |
@@ -35,6 +35,7 @@
 //! | [Changing a deployed handler](changing) | Which edits are safe, and how to make the others |
 //! | [Observability](observability) | Logs, traces and metrics |
 //! | [Operating](operating) | Database accounts, connection poolers, the runbook |
+//! | [Broken rules](broken_rules) | What may have committed after a handler ended its transaction |
 //! | [Scaling](scale) | Sizing, partitions, replicas and backups |
 //! | [Adopting](moving) | Moving an existing service to this library |
 //! | [Migrations](upgrading) | Creating the tables, with `migrate` or your own migrations |
@@ -65,6 +66,7 @@ macro_rules! pages {
 
 pages! {
     batches,
+    broken_rules,
     changing,
     errors,
     guarantees,

@@ -8,7 +8,7 @@ use sqlx::postgres::PgAdvisoryLock;
 use sqlx::{AssertSqlSafe, Connection as _, Executor, MySql, PgTransaction, Pool, Postgres, Transaction};
 use tokio::sync::Notify;
 
-use crate::fixture::{Fixture, code_spans, page};
+use crate::fixture::{Fixture, code_spans, page, section};
 
 /// Who takes the lock, and with which statements.
 #[derive(Clone, Copy, Debug)]
@@ -166,8 +166,8 @@ async fn join_member(tx: &mut Transaction<'_, MySql>, event: &str, find: &'stati
 
 #[tokio::test]
 async fn a_callers_earlier_read_defeats_the_lock_of_a_join_body_on_mariadb() {
-    let page = page("guarantees");
-    let call = code_spans(&page).find(|code| code.contains("begin_with")).unwrap();
+    let page = page("transactions");
+    let call = code_spans(section(&page, "Locks")).find(|code| code.contains("begin_with")).unwrap();
     let read_committed = call.split('"').nth(1).unwrap();
     let database = servers::Database::mariadb().await;
     let Service { pool, .. } = Service::<MySql>::new(database.url(), "").await;

@@ -31,12 +31,8 @@ use crate::outcome::Outcome;
 ///
 /// # Rules for the handler
 ///
-/// - Do not end the transaction. `COMMIT`, `ROLLBACK`, DDL on MySQL, and ignoring a failed statement on PostgreSQL all
-///   cause [`TransactionLost`](crate::Error::TransactionLost). Writes after the end of the transaction
-///   [can commit without a claim](crate::guide::errors#writes-after-the-transaction-has-ended).
-/// - Do not release or close the savepoint or cursor `idempotent_claim`, for example with `CLOSE ALL`.
-/// - Restore the session's schema and role before returning, or the next claim may go to another table. On PostgreSQL,
-///   use `SET LOCAL`, which needs no restoring.
+/// `handler` must follow [the guide's rules](crate::guide::guarantees#rules-for-a-handler), or its writes can be lost or
+/// repeated.
 ///
 /// # Errors
 ///

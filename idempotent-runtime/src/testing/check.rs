@@ -60,7 +60,7 @@ const HANDLER_IS_SPAWNED: &str = "`testing::check` cannot roll back a handler th
 /// The check reads every table many times, so give the test its own small database. With SQLite, use a file:
 /// `sqlite::memory:` is lost when its last connection closes. The check cannot see effects on other services, or rows
 /// that row-level security hides from `pool`. It passes a body that
-/// [releases a lock before the commit](crate::guide::guarantees#limits).
+/// [releases a lock before the commit](crate::guide::guarantees#rules-for-a-handler).
 ///
 /// ```
 /// # #[cfg(feature = "sqlite")]

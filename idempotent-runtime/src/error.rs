@@ -39,6 +39,7 @@ pub enum Error {
     /// The message is older than the retention and has no claim. It may have been processed and its claim purged.
     ///
     /// Raising the retention does not bring purged claims back. It only removes this protection from their messages.
+    /// The [runbook](crate::guide::operating#a-message-is-expired) says what to do.
     #[error("the message{} is older than the retention of `{consumer}` and may already have been processed; check for its effect, and apply it manually if there is none. Do not raise `retention` to let it through: every purged message of that age could then run a second time", at_index(*index))]
     Expired {
         /// The handler's consumer name.

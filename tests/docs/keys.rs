@@ -113,8 +113,14 @@ async fn a_numeric_default_works_and_replacing_it_repeats_a_message() {
     }
 }
 
-#[derive(idempotent_runtime::KeyPart)]
+#[derive(Clone, idempotent_runtime::KeyPart)]
 struct OrderId(u64);
+
+impl OrderId {
+    fn into_inner(self) -> u64 {
+        self.0
+    }
+}
 
 struct Order {
     id: OrderId,
@@ -126,15 +132,23 @@ async fn keyed_by_own_type(_tx: &mut PgTransaction<'_>, order: &Order) -> sqlx::
     Ok(())
 }
 
+#[idempotent(key = "{order.id.clone().into_inner()}")]
+async fn keyed_by_clone(_tx: &mut PgTransaction<'_>, order: &Order) -> sqlx::Result<()> {
+    Ok(())
+}
+
 /// The advice on templates in the attribute's reference.
 #[tokio::test]
-async fn a_template_reads_a_derived_id_and_borrows_an_option() {
+async fn a_template_reads_a_derived_id_a_borrowed_option_and_a_clone() {
     let db = Fixture::new().await;
     keyed_by_own_type(&db.app, &Order { id: OrderId(7), shop: Some("eu".to_owned()) }).await.unwrap();
     assert_eq!(db.count("processed_messages WHERE sender = 'eu' AND key = '7'").await, 1);
 
     let error = keyed_by_own_type(&db.app, &Order { id: OrderId(7), shop: None }).await.unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+
+    keyed_by_clone(&db.app, &Order { id: OrderId(8), shop: None }).await.unwrap();
+    assert_eq!(db.count("processed_messages WHERE key = '8'").await, 1);
 }
 
 #[idempotent(key = "{pair}")]

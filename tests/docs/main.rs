@@ -30,6 +30,7 @@ mod offset_keys;
 mod pgbouncer;
 mod readme;
 mod recipes;
+mod rights;
 mod runbook;
 mod safe_loop;
 mod scale;

@@ -1,5 +1,6 @@
 //! Stages each incident of the runbook and resolves it with the page's SQL, under the restricted account.
 
+mod by_hand;
 mod convert;
 pub(crate) mod erase;
 mod hidden_tables;

@@ -3,6 +3,8 @@
 //! Message 4 has run, message 5 is the dead letter, and message 6 may have arrived since. The steps must end with the
 //! effects that the three would have had without the fault.
 
+use std::time::Duration;
+
 use futures_util::FutureExt as _;
 use idempotent_runtime::{Claim, Database, Disposition, Error, deliver, deliver_batch, join, migrate, purge};
 use sqlx::{AssertSqlSafe, ColumnIndex, Connection as _, Decode, Executor, Pool, Row as _, Transaction, Type};
@@ -46,6 +48,17 @@ enum Call {
     Batch,
     /// The caller first writes, and calls a sibling handler.
     Join,
+    /// The consumer calls `audit` before it and `ship` after it, each in a transaction of its own.
+    Between,
+}
+
+/// Why the messages must not be rerun, so that the dead letter is settled by hand.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Obstacle {
+    /// The write `a` is a job, which a worker has turned into a mail.
+    JobHasRun,
+    /// Nobody can redeliver message 6.
+    LaterMessageIsGone,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -67,6 +80,7 @@ struct Case {
     /// The messages that arrive before the repair.
     undone: &'static [i64],
     is_purged: bool,
+    obstacle: Option<Obstacle>,
 }
 
 const COMMITTED: Case = Case {
@@ -76,7 +90,13 @@ const COMMITTED: Case = Case {
     fault: Fault::Outer("COMMIT"),
     undone: &[5],
     is_purged: false,
+    obstacle: None,
 };
+const SHIPPED_LATER: Case = Case { call: Call::Between, is_purged: true, ..COMMITTED };
+const SHARED_KEY: Case = Case { outer: Kind::SharesKeyWith(6), fault: Fault::RolledBack, undone: &[5, 6], ..COMMITTED };
+const EARLIER_CLAIM_PURGED: Case = Case { inner: Kind::SharesKeyWith(4), is_purged: true, ..COMMITTED };
+const MAILED: Case = Case { obstacle: Some(Obstacle::JobHasRun), ..COMMITTED };
+const GONE: Case = Case { obstacle: Some(Obstacle::LaterMessageIsGone), undone: &[5, 6], ..COMMITTED };
 
 fn cases(database: &str) -> Vec<Case> {
     use Kind::{Consecutive, Key, KeyAndSequence, RepeatsNumber, Sequence, SharesKeyWith};
@@ -87,6 +107,7 @@ fn cases(database: &str) -> Vec<Case> {
         (Call::Single, Fault::RolledBack),
         (Call::Batch, Fault::Outer("COMMIT")),
         (Call::Join, Fault::Outer("COMMIT")),
+        (Call::Between, Fault::Outer("COMMIT")),
     ];
     if database == "PostgreSQL" {
         faults.extend([
@@ -103,13 +124,15 @@ fn cases(database: &str) -> Vec<Case> {
         (Sequence, KeyAndSequence),
         (KeyAndSequence, Key),
         (Consecutive, Key),
+        (SharesKeyWith(6), Key),
     ];
 
-    let mut cases = Vec::new();
+    let mut cases = vec![EARLIER_CLAIM_PURGED, MAILED, GONE];
     for undone in [&[5][..], &[5, 6]] {
         for &(call, fault) in &faults {
             for (outer, inner) in handlers {
-                cases.extend([false, true].map(|is_purged| Case { call, outer, inner, fault, undone, is_purged }));
+                let case = Case { call, outer, inner, fault, undone, ..COMMITTED };
+                cases.extend([case, Case { is_purged: true, ..case }]);
             }
         }
         cases.extend([SharesKeyWith(4), RepeatsNumber].map(|inner| Case { inner, undone, ..COMMITTED }));
@@ -124,15 +147,27 @@ enum Mistake {
     KeepInnerHandler,
     DeleteEarlierClaim,
     MoveBelowEarlierMessage,
+    SkipUnreachedHandler,
+    RepeatFinishedHandler,
+    KeepLaterMessage,
+    LeavePurgedClaim,
+    RerunAnyway,
 }
 
-/// Each mistake, a case in which it matters, and the writes that message 5 then has.
-const MISTAKES: [(Mistake, Case, &str); 4] = [
-    (Mistake::LeavePositions, Case { is_purged: true, ..COMMITTED }, ""),
-    (Mistake::KeepInnerHandler, Case { fault: Fault::RolledBack, ..COMMITTED }, "a b inner-a inner-b"),
-    (Mistake::DeleteEarlierClaim, Case { inner: Kind::SharesKeyWith(4), ..COMMITTED }, "a b if-new inner-a inner-b"),
-    (Mistake::MoveBelowEarlierMessage, Case { inner: Kind::RepeatsNumber, ..COMMITTED }, "a b if-new inner-a inner-b"),
+/// Each mistake, a case in which it matters, and a message with the wrong writes that it then has.
+const MISTAKES: [(Mistake, Case, usize, &str); 10] = [
+    (Mistake::LeavePositions, Case { is_purged: true, ..COMMITTED }, 5, ""),
+    (Mistake::KeepInnerHandler, Case { fault: Fault::RolledBack, ..COMMITTED }, 5, "a b inner-a inner-b"),
+    (Mistake::DeleteEarlierClaim, Case { inner: Kind::SharesKeyWith(4), ..COMMITTED }, 5, ALL_WRITES),
+    (Mistake::MoveBelowEarlierMessage, Case { inner: Kind::RepeatsNumber, ..COMMITTED }, 5, ALL_WRITES),
+    (Mistake::SkipUnreachedHandler, SHIPPED_LATER, 5, "a audit b if-new inner-a inner-b"),
+    (Mistake::RepeatFinishedHandler, SHIPPED_LATER, 5, "a audit audit b if-new inner-a inner-b ship"),
+    (Mistake::KeepLaterMessage, SHARED_KEY, 6, ALL_WRITES),
+    (Mistake::LeavePurgedClaim, EARLIER_CLAIM_PURGED, 5, ALL_WRITES),
+    (Mistake::RerunAnyway, MAILED, 5, "b if-new inner-a inner-b mail mail"),
+    (Mistake::RerunAnyway, GONE, 6, ""),
 ];
+const ALL_WRITES: &str = "a b if-new inner-a inner-b";
 
 struct Service<'a, DB: Database> {
     pool: &'a Pool<DB>,
@@ -198,7 +233,7 @@ where
     async fn send_one(&self, message: i64, is_faulty: bool) -> sqlx::Result<()> {
         let claim = self.case.outer.claim("outer", message);
         let body = async |tx: &mut Transaction<'_, DB>| self.outer_body(tx, message, is_faulty).await;
-        if let Call::Single = self.case.call {
+        if let Call::Single | Call::Between = self.case.call {
             return deliver(self.pool, &claim, body).await.map(drop);
         }
         let mut tx = self.pool.begin().await?;
@@ -207,6 +242,15 @@ where
             .await?;
         join(&mut tx, &claim, body).await?;
         tx.commit().await
+    }
+
+    /// Calls `audit` or `ship`, if the consumer has them.
+    async fn send_to(&self, handler: &'static str, message: i64) -> sqlx::Result<()> {
+        if let Call::Between = self.case.call {
+            let claim = Kind::Key.claim(handler, message);
+            deliver(self.pool, &claim, async |tx| Self::write(tx, message, handler).await).await?;
+        }
+        Ok(())
     }
 
     /// Delivers all the messages, and returns the first error.
@@ -220,7 +264,12 @@ where
         }
         let mut result = Ok(());
         for &message in messages {
-            result = result.and(Box::pin(self.send_one(message, is_faulty)).await);
+            let consume = async {
+                self.send_to("audit", message).await?;
+                self.send_one(message, is_faulty).await?;
+                self.send_to("ship", message).await
+            };
+            result = result.and(Box::pin(consume).await);
         }
         result
     }
@@ -229,23 +278,39 @@ where
         self.pool.fetch_all(AssertSqlSafe(sql)).await.expect(sql)
     }
 
+    async fn import(&self, claim: Claim) {
+        Box::pin(deliver(self.pool, &claim, async |_| Ok::<_, sqlx::Error>(()))).await.unwrap();
+    }
+
+    async fn run_jobs(&self) {
+        if self.case.obstacle == Some(Obstacle::JobHasRun) {
+            self.execute("UPDATE effects SET name = 'mail' WHERE name = 'a'").await;
+        }
+    }
+
     /// Steps 2 to 4.
     async fn undo(&self, mistake: Option<Mistake>) {
         let move_back = recipe("operating", "A dead letter has to run again", 0);
         let [_, delete_claim] = rerun::statements();
+        let undone = if mistake == Some(Mistake::KeepLaterMessage) { &[5] } else { self.case.undone };
+        let last = undone.last().unwrap();
+        let undo =
+            format!("DELETE FROM effects WHERE message BETWEEN 5 AND {last} AND name NOT IN ('audit', 'ship', 'mail')");
         let mut handlers = vec![("outer", self.case.outer), ("sibling", Kind::Key)];
-        self.execute("DELETE FROM effects WHERE message >= 5 AND name NOT LIKE 'inner%'").await;
+        self.execute(&format!("{undo} AND name NOT LIKE 'inner%'")).await;
         if mistake != Some(Mistake::KeepInnerHandler) {
-            self.execute("DELETE FROM effects WHERE message >= 5").await;
+            self.execute(&undo).await;
             handlers.push(("inner", self.case.inner));
         }
 
         for (consumer, kind) in handlers {
-            for &message in self.case.undone {
-                if let Ok(key) = kind.claim(consumer, message).stored_key()
-                    && (key != "evt_4" || mistake == Some(Mistake::DeleteEarlierClaim))
-                {
+            for &message in undone {
+                let claim = kind.claim(consumer, message);
+                let Ok(key) = claim.stored_key() else { continue };
+                if key != "evt_4" || mistake == Some(Mistake::DeleteEarlierClaim) {
                     self.execute(&delete_claim.replace(OLD, consumer).replace("evt_123", key)).await;
+                } else if self.case.is_purged && mistake != Some(Mistake::LeavePurgedClaim) {
+                    self.import(claim).await;
                 }
             }
             let first = if mistake == Some(Mistake::MoveBelowEarlierMessage) { "4" } else { "5" };
@@ -255,8 +320,35 @@ where
         }
     }
 
+    /// Step 5, and the first delivery of message 6 if it had not arrived.
+    async fn redeliver(&self, mistake: Option<Mistake>) -> sqlx::Result<()> {
+        let messages: &[i64] = if self.case.obstacle == Some(Obstacle::LaterMessageIsGone) { &[5] } else { &[5, 6] };
+        if !matches!(self.case.call, Call::Between) || mistake == Some(Mistake::RepeatFinishedHandler) {
+            return self.send(messages, false).await;
+        }
+        for &message in messages {
+            Box::pin(self.send_one(message, false)).await?;
+            for handler in ["audit", "ship"] {
+                let effect = format!("SELECT name FROM effects WHERE message = {message} AND name = '{handler}'");
+                if self.execute(&effect).await.is_empty() && mistake != Some(Mistake::SkipUnreachedHandler) {
+                    Box::pin(self.send_to(handler, message)).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes sure of the outer handler's write after its early `COMMIT`, and imports the message.
+    async fn settle_by_hand(&self) {
+        self.execute("DELETE FROM effects WHERE message = 5 AND name = 'b'; INSERT INTO effects VALUES (5, 'b')").await;
+        for (consumer, kind) in [("outer", self.case.outer), ("inner", self.case.inner)] {
+            self.import(kind.claim(consumer, 5).retention(Duration::from_hours(36_500 * 24))).await;
+        }
+    }
+
     /// Returns the writes of each of the three messages, and empties the tables.
     async fn take_effects(&self) -> Vec<String> {
+        self.run_jobs().await;
         let mut effects = Vec::new();
         for message in 4..=6 {
             let rows = self.execute(&format!("SELECT name FROM effects WHERE message = {message} ORDER BY 1")).await;
@@ -282,9 +374,14 @@ where
             self.execute("UPDATE processed_messages SET expires_at = '2020-01-01'").await;
             assert!(purge(self.pool).await.unwrap() > 0, "{case}");
         }
+        self.run_jobs().await;
 
-        self.undo(mistake).await;
-        self.send(&[5, 6], false).await.expect(&case);
+        if self.case.obstacle.is_some() && mistake != Some(Mistake::RerunAnyway) {
+            self.settle_by_hand().await;
+        } else {
+            self.undo(mistake).await;
+        }
+        self.redeliver(mistake).await.expect(&case);
         self.take_effects().await
     }
 
@@ -298,10 +395,15 @@ where
             let expected = service.effects_without_the_fault().await;
             assert_eq!(service.effects_after_the_steps(None).await, expected, "{} {case:?}", DB::NAME);
         }
-        for (mistake, case, wrong) in MISTAKES {
+        for (mistake, case, message, wrong) in MISTAKES {
             let service = Service { pool, case };
-            assert_ne!(service.effects_without_the_fault().await[1], wrong, "{} {mistake:?}", DB::NAME);
-            assert_eq!(service.effects_after_the_steps(Some(mistake)).await[1], wrong, "{} {mistake:?}", DB::NAME);
+            assert_ne!(service.effects_without_the_fault().await[message - 4], wrong, "{} {mistake:?}", DB::NAME);
+            assert_eq!(
+                service.effects_after_the_steps(Some(mistake)).await[message - 4],
+                wrong,
+                "{} {mistake:?}",
+                DB::NAME
+            );
         }
     }
 }

@@ -115,7 +115,7 @@ pub enum Error {
     /// and the handler's writes are both stored or both gone, and a redelivery finds out which.
     ///
     /// On PostgreSQL, a `join` handler that ends a transaction of its caller can get this error too, and then
-    /// [part of its work may be stored](crate::guide::errors#writes-after-the-transaction-has-ended).
+    /// [part of its work may be stored](crate::guide::broken_rules#a-transaction-that-ends-early).
     #[error(
         "the database did not confirm whether the transaction of `{consumer}` committed; deliver the message again"
     )]

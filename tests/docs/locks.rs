@@ -1,12 +1,13 @@
 //! The limit on locks that the body releases, and the locks that the guide gives instead.
 
 use std::cell::Cell;
+use std::sync::Arc;
 
 use idempotent_runtime::{Claim, Database, Isolation, Outcome, deliver, join, migrate};
 use servers::{Server, eventually};
 use sqlx::postgres::PgAdvisoryLock;
 use sqlx::{AssertSqlSafe, Connection as _, Executor, MySql, PgTransaction, Pool, Postgres, Transaction};
-use tokio::sync::Notify;
+use tokio::sync::{Mutex, Notify};
 
 use crate::fixture::{Fixture, code_spans, page, section};
 
@@ -222,4 +223,36 @@ async fn a_failed_statement_leaves_the_sessions_lock_held_but_not_the_transactio
     deliver(&db.app, &claim, session_lock).await.unwrap_err();
     eventually("the pool has its connections back", async || db.app.num_idle() == db.app.size() as usize).await;
     assert_eq!(db.count("pg_locks WHERE locktype = 'advisory'").await, 1);
+}
+
+#[tokio::test]
+async fn a_mutex_around_a_cancelled_call_holds_only_in_a_spawned_task() {
+    let db = Fixture::new().await;
+    db.execute(
+        "CREATE FUNCTION gate() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(7); RETURN NULL; END';
+         CREATE CONSTRAINT TRIGGER slow_commit AFTER INSERT ON payments INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION gate()",
+    )
+    .await;
+    for is_spawned in [false, true] {
+        let mutex = Arc::new(Mutex::new(()));
+        let (pool, shared) = (db.app.clone(), Arc::clone(&mutex));
+        let call = Box::pin(async move {
+            let _guard = shared.lock().await;
+            let claim = Claim::new("members", u8::from(is_spawned))?;
+            deliver(&pool, &claim, async |tx| tx.execute("INSERT INTO payments (cents) VALUES (1)").await.map(drop))
+                .await
+        });
+        let caller = async { if is_spawned { tokio::spawn(call).await.unwrap() } else { call.await } };
+
+        let gate = db.owner.begin_with("BEGIN; SELECT pg_advisory_xact_lock(7)").await.unwrap();
+        let before = db.count("payments").await;
+        let is_committing = async || db.count("pg_locks WHERE locktype = 'advisory' AND NOT granted").await == 1;
+        tokio::select! {
+            result = caller => panic!("{result:?}"),
+            () = eventually("the call is committing", is_committing) => {}
+        }
+        assert_eq!(mutex.try_lock().is_err(), is_spawned);
+        gate.rollback().await.unwrap();
+        eventually("the cancelled call commits", async || db.count("payments").await == before + 1).await;
+    }
 }

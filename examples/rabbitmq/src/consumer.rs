@@ -1,5 +1,6 @@
 //! Processes deliveries concurrently, and tells the broker what became of each.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -110,7 +111,7 @@ impl Consumer {
     }
 
     async fn retry_later(&self, publisher: &Publisher, delivery: &Delivery, delay: Duration) -> anyhow::Result<()> {
-        if with_timeout(publisher.publish_retry(delivery, delay)).await?? {
+        if self.copy_for_retry(publisher, delivery, delay).await? {
             with_timeout(delivery.ack(BasicAckOptions::default())).await??;
         } else {
             eprintln!("the retry queue is full or missing, so the message waits in the consumer");
@@ -119,5 +120,26 @@ impl Consumer {
             with_timeout(delivery.reject(BasicRejectOptions { requeue: true })).await??;
         }
         Ok(())
+    }
+
+    /// Returns whether the broker has stored the copy.
+    async fn copy_for_retry(
+        &self,
+        publisher: &Publisher,
+        delivery: &Delivery,
+        delay: Duration,
+    ) -> anyhow::Result<bool> {
+        let mut publish = pin!(publisher.publish_retry(delivery, delay));
+        loop {
+            // The broker requeues the messages of a closed channel, so a copy would be a second message.
+            anyhow::ensure!(delivery.acker.usable(), "its channel has closed");
+            match with_timeout(&mut publish).await {
+                // Reconnecting would not help. It would leave a blocked connection behind, and use up a delivery.
+                Err(_) if publisher.is_blocked() && !self.shutdown.is_cancelled() => {
+                    eprintln!("RabbitMQ is short of memory or disk space, so a retry waits in the consumer");
+                }
+                result => return Ok(result??),
+            }
+        }
     }
 }

@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 
 use crate::queues::{retry_properties, retry_queue};
 
-/// A connection that only publishes. Dropping it closes the connection.
+/// A connection that only publishes. Dropping it starts to close the connection.
 ///
 /// A broker that is short of memory or disk space stops reading from any connection that publishes. On the consumer's
 /// connection, one failed message would then hold up every acknowledgement.
@@ -39,6 +39,11 @@ impl Publisher {
         let confirmation = sent.await?;
         self.idle_channels.lock().await.push(channel);
         Ok(matches!(confirmation, Confirmation::Ack(None)))
+    }
+
+    /// Returns whether the broker has announced that it has stopped reading.
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.connection.status().blocked()
     }
 
     async fn take_channel(&self) -> lapin::Result<Channel> {

@@ -45,10 +45,10 @@ pub(crate) async fn declare_dead_letters(connection: &Connection) -> lapin::Resu
         return Err(error);
     }
     eprintln!(
-        "keeping the existing `{DEAD_LETTERS}`, which needs a policy to keep its dead letters. Set `overflow` to \
-         `reject-publish`, or a length limit drops the oldest. If it is a quorum queue on RabbitMQ 4, also set \
-         `delivery-limit` to {}, or it deletes a dead letter on its 21st requeue. Only one policy applies to a \
-         queue, so if it has one, add these to that: {error}",
+        "keeping the existing `{DEAD_LETTERS}`. If it has a length limit, set `overflow` to `reject-publish` in its \
+         policy, or it drops its oldest dead letters. Only if it is a quorum queue on RabbitMQ 4, also set \
+         `delivery-limit` to {} there, or it deletes a dead letter on its 21st requeue. This warning appears \
+         whatever the policy says: {error}",
         i32::MAX
     );
     Ok(())

@@ -78,7 +78,7 @@ async fn no_message_is_lost_when_one_of_several_retry_queues_is_missing() {
 }
 
 #[tokio::test]
-async fn no_message_is_lost_when_every_publish_times_out() {
+async fn no_message_is_lost_when_the_publishes_time_out() {
     let mut setup = start(100, Duration::from_millis(1)).await;
     let proxy = Proxy::start(setup.broker.server.url()).await;
     setup.consumer = setup.consumer.env("AMQP_URL", proxy.url());
@@ -93,6 +93,29 @@ async fn no_message_is_lost_when_every_publish_times_out() {
 }
 
 #[tokio::test]
+async fn no_message_is_copied_twice_when_only_the_consuming_connection_is_lost() {
+    let setup = start(100, Duration::from_millis(1)).await;
+    let proxy = Proxy::start(setup.broker.server.url()).await;
+    let mut setup = setup.restart_with("AMQP_URL", proxy.url()).await;
+
+    let lock = setup.database.block_writes("accounts").await;
+    for id in 0..9 {
+        setup.broker.publish_failing(id, 30).await;
+    }
+    setup.database.wait_for("SELECT count(*) FROM pg_locks WHERE NOT granted", 9).await;
+    // The delivery for the last free slot is the next traffic.
+    proxy.cut(Cut::Bytes(1));
+    setup.broker.publish_failing(9, 30).await;
+    setup.consumer.wait_for("RabbitMQ is unavailable", 1).await;
+    drop(lock);
+
+    eventually("the copies are stored", async || setup.broker.length(LAST_RETRY_QUEUE).await >= 10).await;
+    setup.wait_until_settled(0, 0).await;
+    setup.consumer.terminate().await;
+    assert_eq!(setup.broker.take_ids(LAST_RETRY_QUEUE).await, (0..10).collect::<Vec<_>>());
+}
+
+#[tokio::test]
 async fn a_failing_message_does_not_hold_up_good_ones_during_a_disk_alarm() {
     let mut setup = start(100, Duration::from_millis(1)).await;
     setup.consumer.terminate().await;
@@ -100,13 +123,15 @@ async fn a_failing_message_does_not_hold_up_good_ones_during_a_disk_alarm() {
     setup.publish_credits(1..201, ACCOUNT).await;
     setup.broker.restart_with(&format!("-rabbit disk_free_limit {}", i64::MAX)).await;
 
-    // The blocked publish does not time out, so the others must get past it.
-    setup.consumer = setup.consumer.env("TIMEOUT_MS", "600000");
+    setup.consumer = setup.consumer.env("TIMEOUT_MS", "3000");
     setup.start_consumer().await;
     setup.wait_until_settled(200, 0).await;
-    assert_eq!(setup.broker.length(LAST_RETRY_QUEUE).await, 0, "the publish was not blocked");
+    setup.consumer.wait_for("a retry waits in the consumer", 2).await;
+    assert_eq!(setup.consumer.count("waiting for messages"), 2, "the consumer has reconnected");
+    setup.consumer.terminate().await;
 
     setup.broker.restart_with("").await;
+    setup.start_consumer().await;
     setup.broker.wait_for_ids(LAST_RETRY_QUEUE, [0]).await;
     assert_eq!(setup.database.number("SELECT cents FROM accounts").await, 200);
 }

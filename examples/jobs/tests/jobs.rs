@@ -109,13 +109,14 @@ async fn shutdown_finishes_the_running_jobs_when_every_slot_is_in_use() {
     for number in 0..50 {
         enqueue(&database, &invoice(&format!("busy_{number}"))).await;
     }
+    let fetched = "SELECT count(*) FROM apalis.jobs WHERE status IN ('Queued', 'Running')";
+    database.wait_for(fetched, 4).await;
     // With jobs waiting, a worker that has sent two heartbeats since its last fetch has no free slot.
     let is_full = "
         SELECT count(*) FROM apalis.workers
         WHERE last_seen > (SELECT max(lock_at) FROM apalis.jobs WHERE status <> 'Done') + interval '2 seconds'";
     database.wait_for(is_full, 1).await;
-    let running = database.number("SELECT count(*) FROM apalis.jobs WHERE status IN ('Queued', 'Running')").await;
-    assert!(running >= 4, "{running}");
+    let running = database.number(fetched).await;
     worker.shut_down_while_blocked("TERM", lock).await;
     assert_eq!((database.number(DONE).await, database.number(EFFECTS).await), (100 + running, 100 + running));
 

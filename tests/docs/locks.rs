@@ -1,4 +1,4 @@
-//! The limit on locks that the body releases, and the locks that the guide gives instead.
+//! The rule on locks that the body releases, and the locks that the guide gives instead.
 
 use std::cell::Cell;
 use std::sync::Arc;

@@ -30,7 +30,7 @@ const DELIVERY_LIMIT: i32 = 100;
 ///
 /// From RabbitMQ 4, a quorum queue deletes a message on its 21st requeue, and looking at a dead letter requeues it.
 ///
-/// If a policy limits the queue's length, it refuses new dead letters instead of dropping its oldest. They wait in
+/// At a policy's length limit, the queue refuses new dead letters instead of dropping its oldest. They wait in
 /// `credits`, count toward any limit of that queue, and arrive some minutes after there is room.
 pub(crate) async fn declare_dead_letters(connection: &Connection) -> lapin::Result<()> {
     // A refused declaration closes its channel.

@@ -111,6 +111,12 @@ impl Fixture {
         self.owner.execute(AssertSqlSafe(sql)).await.expect(sql);
     }
 
+    /// Makes every claim this much older, and purges.
+    pub(crate) async fn purge_after_days(&self, days: u32) {
+        self.execute(&format!("UPDATE processed_messages SET expires_at = expires_at - interval '{days} days'")).await;
+        idempotent_runtime::purge(&self.app).await.unwrap();
+    }
+
     /// Counts the rows of a `FROM` clause as the owner.
     pub(crate) async fn count(&self, from: &str) -> i64 {
         let sql = format!("SELECT count(*) FROM {from}");

@@ -1,12 +1,18 @@
 //! Follows the adoption guide for a service that has its own idempotency table.
 
+mod conversion;
+
 use idempotent_runtime::{deliver, purge, replay, testing};
 use servers::eventually;
 use sqlx::pool::PoolOptions;
 
 use crate::fixture::{Fixture, recipe};
 
-include_page!("moving");
+// The first two blocks are versions of one handler, which `conversion` compares.
+include_page!("moving.2");
+include_page!("moving.3");
+include_page!("moving.4");
+include_page!("moving.5");
 
 const MARK_PAID: &str = "INSERT INTO orders (id, status) VALUES ($1, 'paid') ON CONFLICT DO NOTHING";
 const INSERT_INVOICE: &str = "INSERT INTO invoices (order_id) VALUES ($1)";

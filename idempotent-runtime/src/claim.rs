@@ -75,8 +75,8 @@ impl Claim {
     /// ```
     /// use idempotent_runtime::Claim;
     ///
-    /// // Matches `key = "{event.id}:{event.part}", sender = "stripe"`.
-    /// let claim = Claim::new("billing.grant-credit", ("evt_1", 2))?.sender("stripe");
+    /// // Matches `key = "{event.id}:{event.part}", sender = "storefront"`.
+    /// let claim = Claim::new("billing.grant-credit", ("evt_1", 2))?.sender("storefront");
     /// # Ok::<(), sqlx::Error>(())
     /// ```
     ///

@@ -6,34 +6,44 @@
 //! claim and is skipped. This works on PostgreSQL, MySQL, MariaDB and SQLite.
 //!
 //! ```
-//! # #[cfg(feature = "sqlite")]
-//! # mod example {
 //! use idempotent_runtime::{Outcome, idempotent};
 //! use sqlx::{SqlitePool, SqliteTransaction};
 //!
-//! # pub struct CreditGranted { id: String, account: i64, cents: i64 }
-//! /// Adds the credit to the account.
+//! # struct CreditGranted { id: String, account: i64, cents: i64 }
+//! /// Adds the credit to the account and returns the new balance in cents.
 //! #[idempotent(key = "{event.id}")]
 //! async fn grant_credit(
 //!     tx: &mut SqliteTransaction<'_>,
 //!     event: &CreditGranted,
-//! ) -> sqlx::Result<()> {
-//!     sqlx::query("UPDATE accounts SET cents = cents + ? WHERE id = ?")
+//! ) -> sqlx::Result<i64> {
+//!     sqlx::query_scalar("UPDATE accounts SET cents = cents + ? WHERE id = ? RETURNING cents")
 //!         .bind(event.cents)
 //!         .bind(event.account)
-//!         .execute(&mut **tx)
-//!         .await?;
-//!     Ok(())
+//!         .fetch_one(&mut **tx)
+//!         .await
 //! }
 //!
 //! async fn on_message(pool: &SqlitePool, event: &CreditGranted) -> sqlx::Result<()> {
 //!     // The macro replaces the transaction parameter with a pool.
 //!     match grant_credit(pool, event).await? {
-//!         Outcome::Processed(()) => println!("done"),
+//!         Outcome::Processed(balance) => println!("the balance is {balance}"),
 //!         _ => println!("an earlier delivery did the work"),
 //!     }
 //!     Ok(()) // acknowledge the message
 //! }
+//! # #[tokio::main]
+//! # async fn main() -> sqlx::Result<()> {
+//! #     let pool = sqlx::SqlitePool::connect("sqlite::memory:").await?;
+//! #     idempotent_runtime::migrate(&pool).await?;
+//! #     sqlx::query("CREATE TABLE accounts (id integer, cents integer)").execute(&pool).await?;
+//! #     let event = CreditGranted { id: "evt_1".to_owned(), account: 7, cents: 500 };
+//! #     on_message(&pool, &event).await.expect_err("the account does not exist yet");
+//! #     sqlx::query("INSERT INTO accounts VALUES (7, 0)").execute(&pool).await?;
+//! #     on_message(&pool, &event).await?;
+//! #     on_message(&pool, &event).await?;
+//! #     let cents: i64 = sqlx::query_scalar("SELECT cents FROM accounts").fetch_one(&pool).await?;
+//! #     assert_eq!(cents, 500);
+//! #     Ok(())
 //! # }
 //! ```
 //!

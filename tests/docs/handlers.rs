@@ -114,6 +114,10 @@ mod order {
             let start = tokio::spawn(async move { next_offset(&pool, topic, 0).await }).await.unwrap().unwrap();
             assert_eq!(start, expected);
             for (offset, id) in (0..).zip(["a", "b", "a", "b"]) {
+                if offset == 2 {
+                    // The producer's second copies are read much later.
+                    db.purge_after_days(29).await;
+                }
                 let record =
                     Record { topic: topic.to_owned(), partition: 0, offset, event_id: id.to_owned(), cents: 5 };
                 on_record(&db.app, &record).await.unwrap();

@@ -5,7 +5,7 @@ use std::time::UNIX_EPOCH;
 use idempotent_runtime::{Claim, Error, Outcome, Template, deliver, purge, testing};
 use serde_json::json;
 
-use crate::fixture::{Fixture, page};
+use crate::fixture::{Fixture, code_spans, page, section};
 
 include_page!("keys");
 
@@ -203,4 +203,22 @@ async fn an_item_that_a_poller_sees_daily_runs_again_unless_the_retention_outlas
         db.execute("UPDATE processed_messages SET expires_at = expires_at - interval '24 hours 1 minute'").await;
     }
     assert_eq!((by_default, with_long_retention), (vec![0, 7, 14], vec![0]));
+}
+
+#[idempotent(key = "invoice:{month}:{customer}", retention = "3650d")]
+async fn invoice_month(_tx: &mut PgTransaction<'_>, month: &str, customer: i64) -> sqlx::Result<()> {
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_monthly_job_that_is_rerun_years_later_is_a_duplicate() {
+    let options = r#"key = "invoice:{month}:{customer}", retention = "3650d""#;
+    for (name, heading) in [("keys", "Choose a key"), ("transports", "Job queues")] {
+        assert!(code_spans(section(&page(name), heading)).any(|code| code == options), "{name}");
+    }
+
+    let db = Fixture::new().await;
+    assert!(invoice_month(&db.app, "2026-11", 7).await.unwrap().is_processed());
+    db.purge_after_days(3649).await;
+    assert!(invoice_month(&db.app, "2026-11", 7).await.unwrap().is_duplicate());
 }

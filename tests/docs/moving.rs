@@ -91,6 +91,10 @@ mod after {
         let pool = one_connection(&db).await;
         testing::check(&pool, async |number| on_paid(&pool, &Orders, &number.to_string()).await).await.unwrap();
         assert_eq!(db.count("invoices").await, db.count("processed_messages").await);
+
+        on_paid(&pool, &Orders, "paid").await.unwrap();
+        db.purge_after_days(36_499).await;
+        assert!(on_paid(&pool, &Orders, "paid").await.unwrap().is_duplicate());
     }
 }
 

@@ -16,6 +16,9 @@ async fn row_level_security_separates_tenants_with_the_same_key() {
         assert_eq!(on_order(&db.app, tenant, "order-1").await.unwrap(), Outcome::Duplicate);
     }
 
+    db.purge_after_days(36_499).await;
+    assert_eq!(on_order(&db.app, "a", "order-1").await.unwrap(), Outcome::Duplicate);
+
     let mut tx = begin_for_tenant(&db.app, "a").await.unwrap();
     create_invoice(&mut tx, "other", "order-2").await.unwrap_err();
     let visible: Vec<String> = sqlx::query_scalar("SELECT tenant FROM invoices").fetch_all(&mut *tx).await.unwrap();
@@ -33,6 +36,7 @@ async fn a_role_needs_grants_only_if_it_makes_the_claim() {
     db.execute(&policy).await;
     db.execute(&role).await;
     assert_eq!(invoice_as_tenant(&db.app, "a", "order-1").await.unwrap(), Outcome::Processed(1));
+    db.purge_after_days(36_499).await;
     assert_eq!(invoice_as_tenant(&db.app, "a", "order-1").await.unwrap(), Outcome::Replayed(1));
 
     let join_as_role = async || {

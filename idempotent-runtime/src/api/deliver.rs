@@ -18,14 +18,27 @@ use crate::outcome::Outcome;
 /// # async fn example(pool: sqlx::SqlitePool) -> sqlx::Result<()> {
 /// use idempotent_runtime::{Claim, deliver};
 ///
-/// let claim = Claim::new("billing.grant-credit", "evt_1")?.sender("stripe");
-/// let outcome = deliver(&pool, &claim, async |tx| -> sqlx::Result<u64> {
-///     let update = sqlx::query("UPDATE accounts SET cents = cents + 500 WHERE id = 7");
-///     Ok(update.execute(&mut **tx).await?.rows_affected())
+/// let claim = Claim::new("billing.grant-credit", "evt_1")?;
+/// let outcome = deliver(&pool, &claim, async |tx| -> sqlx::Result<i64> {
+///     let update = "UPDATE accounts SET cents = cents + 500 WHERE id = 7 RETURNING cents";
+///     sqlx::query_scalar(update).fetch_one(&mut **tx).await
 /// })
 /// .await?;
 /// println!("{}", outcome.as_str());
 /// # Ok(())
+/// # }
+/// # #[tokio::main]
+/// # async fn main() -> sqlx::Result<()> {
+/// #     let pool = sqlx::SqlitePool::connect("sqlite::memory:").await?;
+/// #     idempotent_runtime::migrate(&pool).await?;
+/// #     sqlx::query("CREATE TABLE accounts (id integer, cents integer)").execute(&pool).await?;
+/// #     example(pool.clone()).await.expect_err("the account does not exist yet");
+/// #     sqlx::query("INSERT INTO accounts VALUES (7, 0)").execute(&pool).await?;
+/// #     example(pool.clone()).await?;
+/// #     example(pool.clone()).await?;
+/// #     let cents: i64 = sqlx::query_scalar("SELECT cents FROM accounts").fetch_one(&pool).await?;
+/// #     assert_eq!(cents, 500);
+/// #     Ok(())
 /// # }
 /// ```
 ///

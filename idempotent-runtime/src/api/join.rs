@@ -19,18 +19,31 @@ use crate::outcome::{Batch, Outcome};
 /// have committed, whatever the outcome.
 ///
 /// ```
-/// # #[cfg(feature = "sqlite")]
 /// # async fn example(pool: sqlx::SqlitePool) -> sqlx::Result<()> {
 /// use idempotent_runtime::{Claim, join};
 ///
 /// let claim = Claim::new("billing.grant-credit", "evt_1")?;
 /// let mut tx = pool.begin().await?;
-/// join(&mut tx, &claim, async |tx| {
-///     sqlx::query("UPDATE accounts SET cents = cents + 500 WHERE id = 7").execute(&mut **tx).await
+/// join(&mut tx, &claim, async |tx| -> sqlx::Result<i64> {
+///     let update = "UPDATE accounts SET cents = cents + 500 WHERE id = 7 RETURNING cents";
+///     sqlx::query_scalar(update).fetch_one(&mut **tx).await
 /// })
 /// .await?;
 /// tx.commit().await?;
 /// # Ok(())
+/// # }
+/// # #[tokio::main]
+/// # async fn main() -> sqlx::Result<()> {
+/// #     let pool = sqlx::SqlitePool::connect("sqlite::memory:").await?;
+/// #     idempotent_runtime::migrate(&pool).await?;
+/// #     sqlx::query("CREATE TABLE accounts (id integer, cents integer)").execute(&pool).await?;
+/// #     example(pool.clone()).await.expect_err("the account does not exist yet");
+/// #     sqlx::query("INSERT INTO accounts VALUES (7, 0)").execute(&pool).await?;
+/// #     example(pool.clone()).await?;
+/// #     example(pool.clone()).await?;
+/// #     let cents: i64 = sqlx::query_scalar("SELECT cents FROM accounts").fetch_one(&pool).await?;
+/// #     assert_eq!(cents, 500);
+/// #     Ok(())
 /// # }
 /// ```
 ///

@@ -18,13 +18,28 @@ const MAX_MICROS: i64 = 253_402_300_800_000_000;
 /// milliseconds, or to order events by a time that may be text:
 ///
 /// ```
-/// use idempotent_runtime::{Claim, JsonExt};
+/// use idempotent_runtime::{Claim, JsonExt, Ties};
 ///
+/// # #[tokio::main]
+/// # async fn main() -> sqlx::Result<()> {
+/// # let pool = sqlx::SqlitePool::connect("sqlite::memory:").await?;
+/// # idempotent_runtime::migrate(&pool).await?;
+/// # for (id, expected) in [("e1", "processed"), ("e2", "processed"), ("e2", "duplicate")] {
 /// let event = serde_json::json!({"id": "e1", "subject": "order-7", "time": "2026-11-30T12:00:00Z"});
-/// // In the attribute: number = r#"event["time"].timestamp()"#
-/// let claim = Claim::new("orders", &event["id"])?.sequence(&event["subject"], event["time"].timestamp());
-/// # Ok::<(), sqlx::Error>(())
+/// # let mut event = event;
+/// # event["id"] = id.into();
+/// // In the attribute: number = r#"event["time"].timestamp()"#, ties = "run"
+/// let claim = Claim::new("orders", &event["id"])?
+///     .sequence(&event["subject"], event["time"].timestamp())
+///     .ties(Ties::Run);
+/// # let outcome = idempotent_runtime::deliver(&pool, &claim, async |_| Ok::<_, sqlx::Error>(())).await?;
+/// # assert_eq!(outcome.as_str(), expected);
+/// # }
+/// # Ok(())
+/// # }
 /// ```
+///
+/// Before you order events by time, read [Choose the number](crate::guide::order#choose-the-number).
 ///
 /// A sequence stores timestamps in microseconds and integers unchanged. To continue a sequence that was numbered by a
 /// [`UnixSeconds`](crate::UnixSeconds) field, use `timestamp()` and not the plain value.

@@ -51,6 +51,8 @@ async fn a_retry_sends_the_same_idempotency_key() {
     let api = PaymentApi::losing_its_first_reply();
     charge_order(&db.app, "7", &api).await.unwrap_err();
     charge_order(&db.app, "7", &api).await.unwrap();
+    db.purge_after_days(36_499).await;
+    assert!(charge_order(&db.app, "7", &api).await.unwrap().is_duplicate());
 
     assert_eq!(api.charges(), ["7"]);
     assert_eq!(db.count("orders WHERE charge = 'ch_1'").await, 1);

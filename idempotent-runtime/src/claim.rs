@@ -157,8 +157,8 @@ impl Claim {
     ///
     /// Otherwise the message is a duplicate, and a warning is logged unless the digests happen to be equal.
     ///
-    /// Replacing a parameter or a plain value with one that means something else looks like a rename. Add a prefix
-    /// such as `"v2:{amount}"` when you do that, so that retries of earlier requests are not rejected.
+    /// Replacing a parameter or a plain value with one that means something else looks like a rename. So add a new prefix,
+    /// as in `"v2:{amount}"`, whenever the fields or their types change, or retries of earlier requests can be rejected.
     #[must_use]
     #[expect(clippy::needless_pass_by_value, reason = "references implement the trait too")]
     pub fn fingerprint(mut self, content: impl FingerprintPart) -> Self {
@@ -213,8 +213,10 @@ impl Claim {
     /// It is derived from the consumer, the sender, the key and `purpose`. Without a key, the entity and the number take
     /// its place. Use a different `purpose` for each call that one handler makes.
     ///
-    /// Every attempt must send the same request under it, with no generated id, random value or current time. The UUID
-    /// does not depend on the database or the schema, so if a tenant is not the sender, put the tenant in `purpose`.
+    /// Every attempt must send the same request under it, with no generated id, random value or current time. If other
+    /// messages can change whether the call is needed, commit the decision as a job, and make the call from that job.
+    ///
+    /// The UUID does not depend on the database or the schema, so if a tenant is not the sender, put it in `purpose`.
     /// Read [the guide](crate::guide::services#pass-a-key-to-the-other-service) before you change a deployed `purpose`.
     #[must_use]
     pub fn idempotency_key(&self, purpose: &str) -> String {

@@ -224,6 +224,33 @@ async fn a_prefix_keeps_a_fingerprint_of_another_type_from_rejecting_retries() {
 }
 
 #[tokio::test]
+async fn a_prefix_keeps_a_replaced_parameter_from_rejecting_retries() {
+    #[idempotent(key = "{key}", fingerprint = "{body}")]
+    async fn by_body(_tx: &mut PgTransaction<'_>, key: &str, body: &str) -> sqlx::Result<()> {
+        Ok(())
+    }
+    #[idempotent(key = "{key}", fingerprint = "{amount}")]
+    async fn by_amount(_tx: &mut PgTransaction<'_>, key: &str, amount: i64) -> sqlx::Result<()> {
+        Ok(())
+    }
+    #[idempotent(key = "{key}", fingerprint = "v2:{amount}")]
+    async fn by_prefixed_amount(_tx: &mut PgTransaction<'_>, key: &str, amount: i64) -> sqlx::Result<()> {
+        Ok(())
+    }
+
+    let db = Fixture::new().await;
+    by_body(&db.app, "k", "amount=500").await.unwrap();
+
+    // Each of the other handlers stands for the next version of the first.
+    db.execute("UPDATE processed_messages SET consumer = 'tests.by_amount'").await;
+    let error = by_amount(&db.app, "k", 500).await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+
+    db.execute("UPDATE processed_messages SET consumer = 'tests.by_prefixed_amount'").await;
+    assert_eq!(by_prefixed_amount(&db.app, "k", 500).await.unwrap(), Outcome::Duplicate);
+}
+
+#[tokio::test]
 async fn a_raised_retention_reruns_a_purged_event_unless_the_body_rejects_it() {
     let db = Fixture::new().await;
     let with_7_days = |id: &str, age| claim("billing.refunds", id).occurred_at(days_ago(age));

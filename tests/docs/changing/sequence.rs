@@ -1,6 +1,6 @@
-//! The steps for replacing a timestamp with a version, and for letting ties run.
+//! The steps for changing a number or an entity, and for letting ties run.
 
-use idempotent_runtime::{Claim, Outcome, Template, Ties, UnixSeconds};
+use idempotent_runtime::{Claim, Outcome, Template, Ties, UnixMillis, UnixSeconds};
 
 use super::{PROCESSED, Recipes, run};
 use crate::fixture::{Fixture, recipe};
@@ -62,5 +62,34 @@ async fn with_ties_the_latest_message_runs_again_unless_its_key_is_imported() {
         let claim = Claim::new("shop.fulfil", Template::new("order-{id}", &[&id]).unwrap()).unwrap();
         let claim = claim.sender("storefront").sequence(entity, second(time)).ties(Ties::Run);
         assert_eq!(run(&db.app, claim).await.unwrap(), expected, "{id}");
+    }
+}
+
+/// Message 4 has run, and 5 has failed after its call to another service.
+#[tokio::test]
+async fn without_a_key_a_failed_message_is_settled_after_the_positions_are_converted() {
+    const START: i64 = 1_800_000_000_000;
+    let db = Fixture::new().await;
+    let recipes = Recipes::read();
+    let old = |number| Claim::in_sequence("shop.orders", "7", START + number).unwrap();
+    let new_unit: fn(i64) -> Claim =
+        |number| Claim::in_sequence("shop.orders", "7", UnixMillis(START + number)).unwrap();
+    let new_entity: fn(i64) -> Claim = |number| {
+        Claim::in_sequence("shop.orders", Template::new("order:{order}", &[&"7"]).unwrap(), START + number).unwrap()
+    };
+
+    for (convert, new) in
+        [(recipes.convert_numbers.replace("1000000", "1000"), new_unit), (recipes.convert_entities, new_entity)]
+    {
+        assert_ne!(old(5).idempotency_key("charge"), new(5).idempotency_key("charge"));
+        run(&db.app, old(4)).await.unwrap();
+
+        db.execute(&convert).await;
+        assert_eq!(run(&db.app, new(5)).await.unwrap(), PROCESSED, "the import");
+
+        for (number, expected) in [(4, Outcome::Stale), (5, Outcome::Stale), (6, PROCESSED)] {
+            assert_eq!(run(&db.app, new(number)).await.unwrap(), expected, "{convert}");
+        }
+        db.execute("DELETE FROM processed_messages_positions").await;
     }
 }

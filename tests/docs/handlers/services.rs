@@ -116,6 +116,49 @@ async fn an_id_from_a_second_key_is_the_same_on_both_sides_after_a_retry() {
     assert_eq!(api.charges(), [stored]);
 }
 
+/// Takes 60 cents from the wallet, and returns whether that has left it low.
+async fn spend(tx: &mut PgTransaction<'_>) -> sqlx::Result<bool> {
+    sqlx::query_scalar("UPDATE accounts SET cents = cents - 60 RETURNING cents < 100").fetch_one(&mut **tx).await
+}
+
+async fn refill(tx: &mut PgTransaction<'_>, claim: &Claim, api: &PaymentApi) -> anyhow::Result<()> {
+    api.charge("refill", &claim.idempotency_key("charge")).await?;
+    let credit = "UPDATE accounts SET cents = cents + 500; INSERT INTO payments (cents) VALUES (500)";
+    sqlx::raw_sql(credit).execute(&mut **tx).await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_charge_that_other_messages_can_make_unnecessary_is_credited_only_from_a_job() {
+    for (uses_a_job, credits) in [(false, 1), (true, 2)] {
+        let db = Fixture::new().await;
+        db.execute("INSERT INTO accounts VALUES (1, 150); CREATE TABLE jobs (id text); GRANT ALL ON jobs TO app").await;
+        let api = PaymentApi::losing_its_first_reply();
+        let mut results = Vec::new();
+        for id in ["first", "second", "first"] {
+            let claim = Claim::new("spend", id).unwrap();
+            let delivery = deliver(&db.app, &claim, async |tx| {
+                let is_low = spend(tx).await?;
+                if is_low && uses_a_job {
+                    sqlx::query("INSERT INTO jobs VALUES ($1)").bind(id).execute(&mut **tx).await?;
+                } else if is_low {
+                    refill(tx, &claim, &api).await?;
+                }
+                anyhow::Ok(())
+            });
+            results.push(delivery.await);
+        }
+        let jobs: Vec<String> = sqlx::query_scalar("SELECT id FROM jobs").fetch_all(&db.app).await.unwrap();
+        for job in jobs.iter().chain(&jobs) {
+            let claim = Claim::new("refill", job).unwrap();
+            results.push(deliver(&db.app, &claim, async |tx| refill(tx, &claim, &api).await).await);
+        }
+
+        assert_eq!(results.iter().filter(|result| result.is_err()).count(), 1, "{results:?}");
+        assert_eq!((api.charges().len(), db.count("payments").await), (2, credits));
+    }
+}
+
 #[idempotent(key = "{order}")]
 async fn charge_for(
     _tx: &mut PgTransaction<'_>,

@@ -30,8 +30,8 @@ const DELIVERY_LIMIT: i32 = 100;
 ///
 /// From RabbitMQ 4, a quorum queue deletes a message on its 21st requeue, and looking at a dead letter requeues it.
 ///
-/// At a policy's length limit, the queue refuses new dead letters instead of dropping its oldest. They wait in
-/// `credits`, count toward any limit of that queue, and arrive some minutes after there is room.
+/// The queue must have no length limit, as `main.rs` explains. If a policy sets one anyway, the queue refuses new dead
+/// letters instead of dropping its oldest. They arrive some minutes after there is room.
 pub(crate) async fn declare_dead_letters(connection: &Connection) -> lapin::Result<()> {
     // A refused declaration closes its channel.
     let channel = connection.create_channel().await?;
@@ -45,10 +45,12 @@ pub(crate) async fn declare_dead_letters(connection: &Connection) -> lapin::Resu
         return Err(error);
     }
     eprintln!(
-        "keeping the existing `{DEAD_LETTERS}`. If it has a length limit, set `overflow` to `reject-publish` in its \
-         policy, or it drops its oldest dead letters. Only if it is a quorum queue on RabbitMQ 4, also set \
-         `delivery-limit` to {} there, or it deletes a dead letter on its 21st requeue. This warning appears \
-         whatever the policy says: {error}",
+        "keeping the existing `{DEAD_LETTERS}`. It must have no length limit, because dead letters that it refuses \
+         wait in `{CREDITS}`, counted as `messages_dlx`, and can block good messages. Give it a policy without a \
+         limit, at a higher priority than any other. Only one policy applies to a queue, so in the same policy set \
+         `overflow` to `reject-publish`, or a limit would drop its oldest dead letters. Only if it is a quorum queue \
+         on RabbitMQ 4, also set `delivery-limit` to {} there, or it deletes a dead letter on its 21st requeue. This \
+         warning appears whatever the policy says: {error}",
         i32::MAX
     );
     Ok(())

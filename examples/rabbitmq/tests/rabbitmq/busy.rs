@@ -19,13 +19,18 @@ const LAST_RETRY_QUEUE: &str = "credits.retry.300000";
 impl RabbitMq {
     /// Publishes a credit that fails, and has already failed this many times.
     async fn publish_failing(&self, id: usize, failed_attempts: i64) {
+        assert!(self.try_publish_failing(id, failed_attempts).await);
+    }
+
+    /// Returns whether the broker has accepted the credit.
+    async fn try_publish_failing(&self, id: usize, failed_attempts: i64) -> bool {
         let payload = json!({ "id": format!("credit-{id}"), "account": MISSING_ACCOUNT, "cents": 1 }).to_string();
         let mut headers = FieldTable::default();
         headers.insert("failed-attempts".into(), AMQPValue::LongLongInt(failed_attempts));
         let properties = BasicProperties::default().with_delivery_mode(2).with_headers(headers);
         let options = BasicPublishOptions::default();
         let publish = self.channel.basic_publish("".into(), "credits".into(), options, payload.as_bytes(), properties);
-        assert!(publish.await.unwrap().await.unwrap().is_ack());
+        publish.await.unwrap().await.unwrap().is_ack()
     }
 
     /// Empties a queue, and returns the numbers in its messages' ids, sorted.
@@ -136,9 +141,12 @@ async fn a_failing_message_does_not_hold_up_good_ones_during_a_disk_alarm() {
     assert_eq!(setup.database.number("SELECT cents FROM accounts").await, 200);
 }
 
-/// Gives `credits.dead` a policy. The broker offers a refused dead letter again after a second, instead of minutes.
-async fn set_policy(setup: &mut BrokerTest<RabbitMq>, definition: Value) {
-    let policy = json!({ "vhost": "/", "name": "dead", "pattern": r"^credits\.dead$", "definition": definition });
+fn dead_letter_policy(definition: &Value) -> Value {
+    json!({ "vhost": "/", "name": "dead", "pattern": r"^credits\.dead$", "priority": 1, "definition": definition })
+}
+
+/// Adds or replaces a policy. The broker offers a refused dead letter again after a second, instead of minutes.
+async fn set_policy(setup: &mut BrokerTest<RabbitMq>, policy: Value) {
     let file = setup.broker.server.directory().join("definitions.json");
     fs::write(&file, json!({ "policies": [policy] }).to_string()).unwrap();
     setup.consumer.terminate().await;
@@ -161,13 +169,33 @@ async fn overfill_dead_letters(setup: &mut BrokerTest<RabbitMq>, ids: Range<usiz
 #[tokio::test]
 async fn a_length_limit_drops_no_dead_letter() {
     let mut setup = start(1, Duration::from_millis(1)).await;
-    set_policy(&mut setup, json!({ "max-length": 10 })).await;
+    set_policy(&mut setup, dead_letter_policy(&json!({ "max-length": 10 }))).await;
     overfill_dead_letters(&mut setup, 0..30).await;
     assert_eq!(setup.consumer.count("keeping the existing"), 0);
 
-    // An existing queue needs the policy that the warning advises.
+    // An existing queue needs the `overflow` that the warning advises.
     setup.broker.replace_dead_letter_queue(Some("classic")).await;
-    set_policy(&mut setup, json!({ "max-length": 10, "overflow": "reject-publish" })).await;
+    set_policy(&mut setup, dead_letter_policy(&json!({ "max-length": 10, "overflow": "reject-publish" }))).await;
     assert_eq!(setup.consumer.count("keeping the existing"), 1);
     overfill_dead_letters(&mut setup, 100..130).await;
+}
+
+#[tokio::test]
+async fn a_policy_without_a_limit_releases_the_dead_letters_that_block_good_messages() {
+    let mut setup = start(1, Duration::from_millis(1)).await;
+    let for_all_queues = json!({ "vhost": "/", "name": "all", "pattern": "", "definition": { "max-length": 20 } });
+    set_policy(&mut setup, for_all_queues).await;
+    let mut accepted = 0;
+    while setup.broker.try_publish_failing(accepted, 0).await {
+        accepted += 1;
+        assert!(accepted < 100, "the waiting dead letters do not fill `credits`");
+        setup.consumer.wait_for(": dead letter:", accepted).await;
+    }
+    setup.wait_until_settled(0, 20).await;
+
+    set_policy(&mut setup, dead_letter_policy(&json!({ "overflow": "reject-publish" }))).await;
+    eventually("the dead letters exceed the limit", async || setup.broker.dead_letters().await >= accepted).await;
+    setup.broker.wait_for_ids("credits.dead", 0..accepted).await;
+    setup.publish_credits(100..110, ACCOUNT).await;
+    setup.database.wait_for("SELECT cents FROM accounts", 10).await;
 }

@@ -216,8 +216,9 @@ impl Claim {
     /// Every attempt must send the same request under it, with no generated id, random value or current time. If other
     /// messages can change whether the call is needed, commit the decision as a job, and make the call from that job.
     ///
-    /// The UUID does not depend on the database or the schema, so if a tenant is not the sender, put it in `purpose`.
-    /// Read [the guide](crate::guide::services#pass-a-key-to-the-other-service) before you change a deployed `purpose`.
+    /// The UUID does not depend on the database or the schema, so if a tenant is not the sender, put the tenant in
+    /// `purpose`. Read [the guide](crate::guide::services#pass-a-key-to-the-other-service) before you change a deployed
+    /// `purpose`.
     #[must_use]
     pub fn idempotency_key(&self, purpose: &str) -> String {
         let mut hasher = Sha256::new();

@@ -7,11 +7,11 @@
 //! Publish persistent messages to the queue `credits`. `MAX_ATTEMPTS` and `RETRY_DELAY_MS` tune the retries. Dead
 //! letters go to `credits.dead`; to redrive one, publish it to `credits` without its `failed-attempts` header.
 //!
-//! **`credits.dead` must have no length limit.** Dead letters that it refuses wait in `credits`, where the broker counts
-//! them as `messages_dlx`. They grow that queue's log on disk, and can make it refuse good messages while it shows none
-//! ready. If a policy for several queues sets a limit, give `credits.dead` a
-//! [policy](https://www.rabbitmq.com/docs/policies) of higher priority without one, such as
-//! `{"overflow": "reject-publish"}`.
+//! **`credits.dead` must have no length limit.** Dead letters that it refuses wait in `credits`, where the management
+//! API counts them as `messages_dlx`. They grow that queue's log on disk, and can make it refuse good messages while it
+//! shows none ready. If a policy for several queues sets a limit, give `credits.dead` a
+//! [policy](https://www.rabbitmq.com/docs/policies) of higher priority without a limit, such as
+//! `{"overflow": "reject-publish"}`. The waiting dead letters then take some minutes to arrive.
 
 mod consumer;
 mod handler;

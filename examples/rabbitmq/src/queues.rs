@@ -31,7 +31,7 @@ const DELIVERY_LIMIT: i32 = 100;
 /// From RabbitMQ 4, a quorum queue deletes a message on its 21st requeue, and looking at a dead letter requeues it.
 ///
 /// The queue must have no length limit, as `main.rs` explains. If a policy sets one anyway, the queue refuses new dead
-/// letters instead of dropping its oldest. They arrive some minutes after there is room.
+/// letters instead of dropping its oldest.
 pub(crate) async fn declare_dead_letters(connection: &Connection) -> lapin::Result<()> {
     // A refused declaration closes its channel.
     let channel = connection.create_channel().await?;

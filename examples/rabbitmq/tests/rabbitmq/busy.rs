@@ -19,12 +19,12 @@ const LAST_RETRY_QUEUE: &str = "credits.retry.300000";
 impl RabbitMq {
     /// Publishes a credit that fails, and has already failed this many times.
     async fn publish_failing(&self, id: usize, failed_attempts: i64) {
-        assert!(self.try_publish_failing(id, failed_attempts).await);
+        assert!(self.try_publish(id, MISSING_ACCOUNT, failed_attempts).await);
     }
 
     /// Returns whether the broker has accepted the credit.
-    async fn try_publish_failing(&self, id: usize, failed_attempts: i64) -> bool {
-        let payload = json!({ "id": format!("credit-{id}"), "account": MISSING_ACCOUNT, "cents": 1 }).to_string();
+    async fn try_publish(&self, id: usize, account: i64, failed_attempts: i64) -> bool {
+        let payload = json!({ "id": format!("credit-{id}"), "account": account, "cents": 1 }).to_string();
         let mut headers = FieldTable::default();
         headers.insert("failed-attempts".into(), AMQPValue::LongLongInt(failed_attempts));
         let properties = BasicProperties::default().with_delivery_mode(2).with_headers(headers);
@@ -186,16 +186,18 @@ async fn a_policy_without_a_limit_releases_the_dead_letters_that_block_good_mess
     let for_all_queues = json!({ "vhost": "/", "name": "all", "pattern": "", "definition": { "max-length": 20 } });
     set_policy(&mut setup, for_all_queues).await;
     let mut accepted = 0;
-    while setup.broker.try_publish_failing(accepted, 0).await {
+    while setup.broker.try_publish(accepted, MISSING_ACCOUNT, 0).await {
         accepted += 1;
         assert!(accepted < 100, "the waiting dead letters do not fill `credits`");
         setup.consumer.wait_for(": dead letter:", accepted).await;
     }
     setup.wait_until_settled(0, 20).await;
+    assert!(!setup.broker.try_publish(100, ACCOUNT, 0).await);
 
     set_policy(&mut setup, dead_letter_policy(&json!({ "overflow": "reject-publish" }))).await;
     eventually("the dead letters exceed the limit", async || setup.broker.dead_letters().await >= accepted).await;
     setup.broker.wait_for_ids("credits.dead", 0..accepted).await;
-    setup.publish_credits(100..110, ACCOUNT).await;
-    setup.database.wait_for("SELECT cents FROM accounts", 10).await;
+    // `credits` has room only once `credits.dead` has confirmed them.
+    eventually("a good message is accepted", async || setup.broker.try_publish(100, ACCOUNT, 0).await).await;
+    setup.database.wait_for("SELECT cents FROM accounts", 1).await;
 }

@@ -11,7 +11,8 @@
 //! API counts them as `messages_dlx`. They grow that queue's log on disk, and can make it refuse good messages while it
 //! shows none ready. If a policy for several queues sets a limit, give `credits.dead` a
 //! [policy](https://www.rabbitmq.com/docs/policies) of higher priority without a limit, such as
-//! `{"overflow": "reject-publish"}`. The waiting dead letters then take some minutes to arrive.
+//! `{"overflow": "reject-publish"}`. Only one policy applies to a queue, so if the example warns that it keeps your
+//! `credits.dead`, put the warning's settings in the same policy. The waiting dead letters take some minutes to arrive.
 
 mod consumer;
 mod handler;

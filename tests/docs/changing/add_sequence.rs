@@ -2,7 +2,6 @@
 
 use idempotent_runtime::{Claim, Outcome};
 
-use super::missing_claims::let_days_pass;
 use super::{PROCESSED, assert_expired, claim, days_ago, run};
 use crate::fixture::{Fixture, recipe};
 
@@ -76,13 +75,13 @@ async fn only_the_kept_key_stops_the_redeliveries_of_a_deleted_entity() {
     }
     // Ledgers 8 and 9 have been deleted.
     store_positions(&db).await;
-    let_days_pass(&db, 6).await;
+    db.purge_after_days(6).await;
     assert_eq!(send(&db, with_both, 7, &[1, 2, 3, 4]).await, [4]);
     assert_eq!(send(&db, with_both, 8, &[1, 2, 3]).await, [0; 0]);
     assert_eq!(send(&db, with_sequence, 9, &[1, 2, 3]).await, [1, 2, 3]);
 
     // After one retention, every message that can still come back has left a position.
-    let_days_pass(&db, 1).await;
+    db.purge_after_days(1).await;
     assert_eq!(send(&db, with_sequence, 7, &[4, 5]).await, [5]);
 }
 
@@ -101,7 +100,7 @@ async fn once_the_key_is_removed_only_a_position_stops_a_deleted_entitys_old_mes
     }
 
     // The claims are purged. For as long as the handler has its key, `occurred_at` stops the old messages.
-    let_days_pass(&db, 8).await;
+    db.purge_after_days(8).await;
     assert_expired(run(&db.app, with_both(9, 1).occurred_at(days_ago(8))).await);
 
     let old_without_key = |ledger, version| with_sequence(ledger, version).occurred_at(days_ago(8));

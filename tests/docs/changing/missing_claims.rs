@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, Template, Ties, deliver, join, migrate_in, purge};
+use idempotent_runtime::{Claim, Template, Ties, deliver, join, migrate_in};
 use sqlx::{Executor as _, PgPool, PgTransaction};
 
 use super::{DAY, Recipes, claim};
@@ -18,11 +18,6 @@ fn order(id: &str) -> Claim {
 
 async fn pay(pool: &PgPool, claim: Claim) {
     deliver(pool, &claim, async |tx| tx.execute(PAY).await).await.unwrap();
-}
-
-pub(super) async fn let_days_pass(db: &Fixture, days: u8) {
-    db.execute(&format!("UPDATE processed_messages SET expires_at = expires_at - interval '{days} days'")).await;
-    purge(&db.app).await.unwrap();
 }
 
 async fn extend(db: &Fixture) {
@@ -48,7 +43,7 @@ async fn rebuilding_a_joined_projection_does_not_rerun_the_handler_around_it() {
         }
     };
     consume(0, 3).await;
-    let_days_pass(&db, 8).await;
+    db.purge_after_days(8).await;
     consume(3, 5).await;
 
     db.execute(&Recipes::read().reset).await;
@@ -66,12 +61,12 @@ async fn rebuilding_a_joined_projection_does_not_rerun_the_handler_around_it() {
 async fn letting_ties_run_keeps_the_claims_of_a_handler_that_had_a_key() {
     let db = Fixture::new().await;
     pay(&db.app, order("purged").sequence("purged", 1)).await;
-    let_days_pass(&db, 8).await;
+    db.purge_after_days(8).await;
     pay(&db.app, order("kept").sequence("kept", 1)).await;
 
     extend(&db).await;
     import(&db, &["purged", "kept"]).await;
-    let_days_pass(&db, 29).await;
+    db.purge_after_days(29).await;
     for (id, entity) in [("purged", "purged"), ("kept", "kept"), ("tie", "kept")] {
         pay(&db.app, order(id).sequence(entity, 1).ties(Ties::Run).retention(Duration::from_secs(30 * DAY))).await;
     }
@@ -88,7 +83,7 @@ async fn repeating_the_steps_for_ties_covers_the_ties_that_have_run() {
         }
     };
     deliver_both().await;
-    let_days_pass(&db, 8).await;
+    db.purge_after_days(8).await;
 
     import(&db, &ids).await;
     deliver_both().await;
@@ -147,12 +142,12 @@ async fn a_longer_retention_covers_the_claims_that_were_purged() {
         tx.commit().await.unwrap();
     };
     pay_with_insert("purged").await;
-    let_days_pass(&db, 8).await;
+    db.purge_after_days(8).await;
     pay_with_insert("kept").await;
 
     extend(&db).await;
     import(&db, &["purged", "kept"]).await;
-    let_days_pass(&db, 20).await;
+    db.purge_after_days(20).await;
     for id in ["purged", "kept", "new"] {
         pay_with_insert(id).await;
     }
@@ -165,7 +160,7 @@ async fn a_raised_retention_needs_the_steps_without_occurred_at_too() {
         let db = Fixture::new().await;
         let new_instance = async |id| pay(&db.app, order(id).retention(Duration::from_secs(30 * DAY))).await;
         pay(&db.app, order("purged")).await;
-        let_days_pass(&db, 8).await;
+        db.purge_after_days(8).await;
         pay(&db.app, order("kept")).await;
 
         if takes_steps {
@@ -178,7 +173,7 @@ async fn a_raised_retention_needs_the_steps_without_occurred_at_too() {
             extend(&db).await;
         }
 
-        let_days_pass(&db, 20).await;
+        db.purge_after_days(20).await;
         for id in ["purged", "kept", "new", "rollout"] {
             new_instance(id).await;
         }

@@ -85,6 +85,7 @@ async fn without_a_key_a_failed_message_is_settled_after_the_positions_are_conve
         run(&db.app, old(4)).await.unwrap();
 
         db.execute(&convert).await;
+        assert_eq!(run(&db.app, new(4)).await.unwrap(), Outcome::Stale, "{convert}");
         assert_eq!(run(&db.app, new(5)).await.unwrap(), PROCESSED, "the import");
 
         for (number, expected) in [(4, Outcome::Stale), (5, Outcome::Stale), (6, PROCESSED)] {

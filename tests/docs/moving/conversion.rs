@@ -181,7 +181,7 @@ async fn the_conversion_keeps_the_answers_rows_and_notifications() {
 }
 
 #[tokio::test]
-async fn so_does_each_pair_of_versions_that_a_switch_runs_side_by_side() {
+async fn a_redelivery_to_another_version_during_a_switch_behaves_as_before() {
     for version in [Version::Old, Version::Converted] {
         Box::pin(assert_behaviour(version, Version::WithOldCheck)).await;
         Box::pin(assert_behaviour(Version::WithOldCheck, version)).await;

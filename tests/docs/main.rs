@@ -23,6 +23,7 @@ mod keys;
 mod links;
 mod locks;
 mod markdown;
+mod migrations;
 mod moving;
 mod nested;
 mod observability;

@@ -92,7 +92,7 @@ pub async fn migrate<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
 /// It does not warn about tables in other schemas. In all other respects, this function behaves like [`migrate`].
 ///
 /// The pool's settings do not change. Deliveries and [`purge`](crate::purge()) use the tables on connections whose
-/// `search_path` starts with the schema:
+/// `search_path` reaches the schema before any other that has these tables. This listing is for a tenant:
 ///
 /// ```
 /// use sqlx::postgres::{PgConnectOptions, PgPool};
@@ -104,8 +104,12 @@ pub async fn migrate<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
 /// }
 /// ```
 ///
-/// New tables start empty, and such connections may use them at once. If the tenant has used the tables of another schema,
-/// read [how to move it](crate::guide::tenants#separate-the-tenants-of-a-deployed-handler) before you call this function.
+/// **sqlx's migrator works in the first schema of the path.** If that has no `_sqlx_migrations`, it creates your tables
+/// again there, empty, and they hide your data. So run it there only if the schema is to have tables of its own.
+///
+/// The library's new tables start empty, and connections with that path may use them at once. If the tenant has used the
+/// tables of another schema, read [how to move it](crate::guide::tenants#separate-the-tenants-of-a-deployed-handler)
+/// before you call this function.
 ///
 /// # Errors
 ///

@@ -167,8 +167,8 @@ impl TableReport {
             TableState::Foreign { reason } => format!(
                 "does not belong to idempotent-runtime ({reason}), and was left untouched. If it does hold this \
                  library's rows, restore its original columns and primary key, or old messages will run again. \
-                 Otherwise rename it, or give this service its own database or PostgreSQL schema (`migrate_in`, with \
-                 that schema first in `search_path`)"
+                 Otherwise follow \"If another table has the same name\" in `idempotent_runtime::guide::upgrading` to \
+                 rename it"
             ),
         };
         Err(not_migrated(format!("the table `{}` {problem}", self.name)))

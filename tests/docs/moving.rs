@@ -1,6 +1,7 @@
 //! Follows the adoption guide for a service that has its own idempotency table.
 
 mod conversion;
+mod own_check;
 
 use idempotent_runtime::{deliver, purge, replay, testing};
 use servers::eventually;

@@ -215,6 +215,7 @@ impl Claim {
     ///
     /// Every attempt must send the same request under it, with no generated id, random value or current time. If other
     /// messages can change whether the call is needed, commit the decision as a job, and make the call from that job.
+    /// The next message must see that decision, or it enqueues another job.
     ///
     /// The UUID does not depend on the database or the schema, so if a tenant is not the sender, put the tenant in
     /// `purpose`. Read [the guide](crate::guide::services#pass-a-key-to-the-other-service) before you change a deployed

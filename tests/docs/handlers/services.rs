@@ -1,21 +1,32 @@
 //! Handlers that pass a key to another service.
 
+mod refill;
+mod refusal;
+
 use std::collections::HashMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
+use futures_util::future::join_all;
 use idempotent_runtime::{deliver, migrate_in};
-use sqlx::PgConnection;
+use servers::eventually;
+use sqlx::{Executor as _, PgConnection};
+use tokio::sync::RwLock;
 
 use crate::fixture::{Fixture, recipe};
 
 include_page!("services");
+
+const DECLINED: &str = "declined";
 
 /// Returns a key's first answer, and refuses another request under that key.
 #[derive(Default)]
 struct PaymentApi {
     by_key: Mutex<HashMap<String, Charge>>,
     loses_next_reply: AtomicBool,
+    declines_next_request: AtomicBool,
+    /// Replies wait while a test holds this for writing.
+    pause: RwLock<()>,
 }
 
 struct Charge {
@@ -28,11 +39,28 @@ impl PaymentApi {
         Self { loses_next_reply: true.into(), ..Self::default() }
     }
 
+    fn lose_next_reply(&self) {
+        self.loses_next_reply.store(true, Ordering::Relaxed);
+    }
+
+    fn decline_next_request(&self) {
+        self.declines_next_request.store(true, Ordering::Relaxed);
+    }
+
     async fn charge(&self, request: &str, key: &str) -> anyhow::Result<String> {
         tokio::task::yield_now().await;
+        let reply = self.reply(request, key);
+        drop(self.pause.read().await);
+        reply
+    }
+
+    fn reply(&self, request: &str, key: &str) -> anyhow::Result<String> {
         let mut by_key = self.by_key.lock().unwrap();
-        let new = Charge { request: request.to_owned(), answer: format!("ch_{}", by_key.len() + 1) };
-        let first = by_key.entry(key.to_owned()).or_insert(new);
+        let id = format!("ch_{}", by_key.len() + 1);
+        let first = by_key.entry(key.to_owned()).or_insert_with(|| {
+            let is_declined = self.declines_next_request.swap(false, Ordering::Relaxed);
+            Charge { request: request.to_owned(), answer: if is_declined { DECLINED.to_owned() } else { id } }
+        });
         anyhow::ensure!(first.request == request, "the request has changed");
         anyhow::ensure!(!self.loses_next_reply.swap(false, Ordering::Relaxed), "timed out");
         Ok(first.answer.clone())
@@ -40,7 +68,8 @@ impl PaymentApi {
 
     /// Returns the request of each charge that was made.
     fn charges(&self) -> Vec<String> {
-        self.by_key.lock().unwrap().values().map(|charge| charge.request.clone()).collect()
+        let by_key = self.by_key.lock().unwrap();
+        by_key.values().filter(|charge| charge.answer != DECLINED).map(|charge| charge.request.clone()).collect()
     }
 }
 
@@ -58,10 +87,46 @@ async fn a_retry_sends_the_same_idempotency_key() {
     assert_eq!(db.count("orders WHERE charge = 'ch_1'").await, 1);
 }
 
+#[tokio::test]
+async fn an_order_that_is_created_late_is_charged_once_it_exists() {
+    for (api, lost_replies) in [(PaymentApi::default(), 0), (PaymentApi::losing_its_first_reply(), 1)] {
+        let db = Fixture::new().await;
+        let count_failures = async || {
+            let results = join_all((0..16).map(|_| charge_order(&db.app, "7", &api))).await;
+            results.iter().filter(|result| result.is_err()).count()
+        };
+        assert_eq!((count_failures().await, api.charges().len()), (16, 0));
+
+        db.execute("INSERT INTO orders (id) VALUES ('7')").await;
+        assert_eq!(count_failures().await, lost_replies);
+        assert_eq!(api.charges(), ["7"]);
+        assert_eq!(db.count("orders WHERE charge = 'ch_1'").await, 1);
+    }
+}
+
+#[tokio::test]
+async fn during_its_charge_an_order_can_be_edited_but_not_deleted() {
+    let db = Fixture::new().await;
+    db.execute("INSERT INTO orders (id) VALUES ('7')").await;
+    let api = PaymentApi::default();
+    let pause = api.pause.write().await;
+    let other_code = async {
+        eventually("the request is sent", async || !api.charges().is_empty()).await;
+        db.execute("SET LOCAL lock_timeout = 10; UPDATE orders SET status = 'edited'").await;
+        let error = db.owner.execute("SET LOCAL lock_timeout = 10; DELETE FROM orders").await.unwrap_err();
+        assert_eq!(error.as_database_error().unwrap().code().unwrap(), "55P03");
+        drop(pause);
+    };
+    let (outcome, ()) = tokio::join!(charge_order(&db.app, "7", &api), other_code);
+    assert!(outcome.unwrap().is_processed());
+    assert_eq!(db.count("orders WHERE status = 'edited' AND charge = 'ch_1'").await, 1);
+}
+
 /// Why the runbook rules such a rerun out: the service cannot tell it from a retry.
 #[tokio::test]
 async fn a_rerun_sends_the_key_of_the_first_run() {
     let db = Fixture::new().await;
+    db.execute("INSERT INTO orders (id) VALUES ('evt_123')").await;
     let api = PaymentApi::default();
     charge_order(&db.app, "evt_123", &api).await.unwrap();
 
@@ -114,49 +179,6 @@ async fn an_id_from_a_second_key_is_the_same_on_both_sides_after_a_retry() {
 
     let stored: String = sqlx::query_scalar("SELECT id FROM orders").fetch_one(&db.app).await.unwrap();
     assert_eq!(api.charges(), [stored]);
-}
-
-/// Takes 60 cents from the wallet, and returns whether that has left it low.
-async fn spend(tx: &mut PgTransaction<'_>) -> sqlx::Result<bool> {
-    sqlx::query_scalar("UPDATE accounts SET cents = cents - 60 RETURNING cents < 100").fetch_one(&mut **tx).await
-}
-
-async fn refill(tx: &mut PgTransaction<'_>, claim: &Claim, api: &PaymentApi) -> anyhow::Result<()> {
-    api.charge("refill", &claim.idempotency_key("charge")).await?;
-    let credit = "UPDATE accounts SET cents = cents + 500; INSERT INTO payments (cents) VALUES (500)";
-    sqlx::raw_sql(credit).execute(&mut **tx).await?;
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_charge_that_other_messages_can_make_unnecessary_is_credited_only_from_a_job() {
-    for (uses_a_job, credits) in [(false, 1), (true, 2)] {
-        let db = Fixture::new().await;
-        db.execute("INSERT INTO accounts VALUES (1, 150); CREATE TABLE jobs (id text); GRANT ALL ON jobs TO app").await;
-        let api = PaymentApi::losing_its_first_reply();
-        let mut results = Vec::new();
-        for id in ["first", "second", "first"] {
-            let claim = Claim::new("spend", id).unwrap();
-            let delivery = deliver(&db.app, &claim, async |tx| {
-                let is_low = spend(tx).await?;
-                if is_low && uses_a_job {
-                    sqlx::query("INSERT INTO jobs VALUES ($1)").bind(id).execute(&mut **tx).await?;
-                } else if is_low {
-                    refill(tx, &claim, &api).await?;
-                }
-                anyhow::Ok(())
-            });
-            results.push(delivery.await);
-        }
-        let jobs: Vec<String> = sqlx::query_scalar("SELECT id FROM jobs").fetch_all(&db.app).await.unwrap();
-        for job in jobs.iter().chain(&jobs) {
-            let claim = Claim::new("refill", job).unwrap();
-            results.push(deliver(&db.app, &claim, async |tx| refill(tx, &claim, &api).await).await);
-        }
-
-        assert_eq!(results.iter().filter(|result| result.is_err()).count(), 1, "{results:?}");
-        assert_eq!((api.charges().len(), db.count("payments").await), (2, credits));
-    }
 }
 
 #[idempotent(key = "{order}")]

@@ -66,6 +66,7 @@ async fn a_wrapped_error_rolls_back_and_reaches_the_caller() {
     assert_eq!(db.count("processed_messages").await, 0);
 
     assert_eq!(on_order(&db.app, "7").await.unwrap(), Outcome::Processed(()));
+    db.purge_after_days(36_499).await;
     assert_eq!(on_order(&db.app, "7").await.unwrap(), Outcome::Duplicate);
     assert_eq!(Disposition::of(&on_order(&db.app, "").await.unwrap_err()), Disposition::DeadLetter);
 }

@@ -180,6 +180,18 @@ mod testing {
     }
 
     #[sqlx::test]
+    async fn an_order_is_not_shipped_again_after_a_purge(pool: SqlitePool) -> sqlx::Result<()> {
+        create_tables(&pool).await?;
+        ship(&pool, "order-1").await?;
+        sqlx::query("UPDATE processed_messages SET expires_at = datetime(expires_at, '-10 days')")
+            .execute(&pool)
+            .await?;
+        idempotent_runtime::purge(&pool).await?;
+        assert_eq!(ship(&pool, "order-1").await?, Outcome::Duplicate);
+        Ok(())
+    }
+
+    #[sqlx::test]
     async fn tests_that_share_a_database_must_empty_the_librarys_tables_too(pool: SqlitePool) -> sqlx::Result<()> {
         const RAN: Outcome<()> = Outcome::Processed(());
         create_tables(&pool).await?;

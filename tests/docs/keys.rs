@@ -222,3 +222,25 @@ async fn a_monthly_job_that_is_rerun_years_later_is_a_duplicate() {
     db.purge_after_days(3649).await;
     assert!(invoice_month(&db.app, "2026-11", 7).await.unwrap().is_duplicate());
 }
+
+#[idempotent(key = "{order.id}:{order.version}", retention = "36500d")]
+async fn publish_version(_tx: &mut PgTransaction<'_>, order: &Version) -> sqlx::Result<()> {
+    Ok(())
+}
+
+struct Version {
+    id: i64,
+    version: i64,
+}
+
+#[tokio::test]
+async fn a_version_that_arrives_again_years_later_is_a_duplicate() {
+    let options = r#"key = "{order.id}:{order.version}", retention = "36500d""#;
+    assert!(code_spans(section(&page("keys"), "Choose a key")).any(|code| code == options));
+
+    let db = Fixture::new().await;
+    let order = Version { id: 7, version: 2 };
+    assert!(publish_version(&db.app, &order).await.unwrap().is_processed());
+    db.purge_after_days(36_499).await;
+    assert!(publish_version(&db.app, &order).await.unwrap().is_duplicate());
+}

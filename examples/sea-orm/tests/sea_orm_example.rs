@@ -74,6 +74,18 @@ async fn each_order_reserves_stock_once_despite_kills() {
     assert_eq!(number(&pool, "SELECT count(*) FROM processed_messages").await, 10);
 }
 
+#[tokio::test]
+async fn an_order_that_is_rerun_after_a_purge_reserves_nothing() {
+    let (database, pool) = set_up().await;
+    for _ in 0..2 {
+        assert!(start_order(&database, "order-1", "book", "3").wait().await.success());
+        let age = "UPDATE processed_messages SET expires_at = expires_at - interval '10 days'";
+        sqlx::query(age).execute(&pool).await.unwrap();
+        idempotent_runtime::purge(&pool).await.unwrap();
+    }
+    assert_eq!(number(&pool, "SELECT stock FROM products").await, 997);
+}
+
 /// Replaces all products with one, through every method of the adapter.
 #[idempotent(key = "{sku}")]
 async fn replace_products(

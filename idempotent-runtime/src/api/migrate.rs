@@ -73,6 +73,8 @@ const MAX_NAMED_SCHEMAS: usize = 10;
 /// it, so a dead connection causes an error within two minutes. If the server has no connection to spare for that check,
 /// `migrate` logs a warning and waits for up to an hour without it.
 ///
+/// If only the index is missing, `migrate` tries once to restore it, and logs a warning if that fails.
+///
 /// # Errors
 ///
 /// Returns [`Error::NotMigrated`](crate::Error::NotMigrated) if one of the names is taken by a table that is not this

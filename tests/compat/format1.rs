@@ -84,8 +84,8 @@ async fn every_intermediate_schema_is_upgraded<DB: Engine>() {
 }
 
 async fn tables_with_a_custom_name_are_upgraded_after_the_documented_rename<DB: Engine>() {
-    let page = include_str!("../../docs/upgrading.md");
-    let (_, section) = page.split_once("### A custom table name").unwrap();
+    let page = include_str!("../../docs/upgrading-format-1.md");
+    let (_, section) = page.split_once("## A custom table name").unwrap();
     let (rename, _) = section.split_once("```sql").unwrap().1.split_once("```").unwrap();
     let db = TestDb::<DB>::load("format1_custom_name").await;
     db.run(rename).await;

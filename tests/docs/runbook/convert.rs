@@ -1,4 +1,4 @@
-//! Merges positions from format 1, after converting timestamps with the statement in `docs/upgrading.md`.
+//! Merges positions from format 1, after converting timestamps with the statement in `docs/upgrading-format-1.md`.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -16,7 +16,7 @@ pub(super) async fn check<DB: Database>(pool: &Pool<DB>)
 where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
 {
-    let convert = code_blocks(include_str!("../../../docs/upgrading.md"), "sql")[0];
+    let convert = code_blocks(include_str!("../../../docs/upgrading-format-1.md"), "sql")[0];
     let merge = recipe("operating", "A handler was renamed", 1);
     let merge_mysql = recipe("operating", "A handler was renamed", 2);
     let merge = if DB::NAME == "MySQL" { merge_mysql } else { merge };

@@ -1,4 +1,4 @@
-//! Merges positions from format 1, after converting timestamps with the statement in `docs/upgrading-format-1.md`.
+//! Merges and moves positions from format 1, after converting timestamps as `docs/upgrading-format-1.md` says.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -67,5 +67,19 @@ where
     for (entity, last) in [("ahead", MICROS + 5), ("behind", MICROS)] {
         assert_eq!(send(Claim::in_sequence(NEW, entity, at(last))).await, Outcome::Stale, "{entity}");
         assert_eq!(send(Claim::in_sequence(NEW, entity, at(last + 1))).await, Outcome::Processed(()), "{entity}");
+    }
+
+    // After a lost transaction, nanoseconds would count as having reached the message, and an old one would run.
+    let move_back = recipe("operating", "A dead letter has to run again", 0);
+    let move_back = move_back.replace('5', &(MICROS + 5).to_string()).replace("stripe", "");
+    for (converts, old_message) in [(false, Outcome::Processed(())), (true, Outcome::Stale)] {
+        run("DELETE FROM processed_messages_positions").await;
+        store(OLD, "order-7", MICROS * 1000, -1).await;
+        if converts {
+            run(&convert.replace("shop.orders", OLD)).await;
+        }
+        run(&move_back).await;
+        assert_eq!(send(Claim::in_sequence(OLD, "order-7", at(MICROS))).await, old_message);
+        assert_eq!(send(Claim::in_sequence(OLD, "order-7", at(MICROS + 5))).await, Outcome::Processed(()));
     }
 }

@@ -3,9 +3,10 @@
 use idempotent_runtime::{Claim, Outcome, deliver, migrate, migrate_in};
 use servers::Database;
 use sqlx::postgres::PgConnectOptions;
-use sqlx::{Executor as _, PgPool};
+use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 
 use super::migrator;
+use crate::fixture::recipe;
 
 const WALLETS: &str = "CREATE TABLE wallets (id bigint PRIMARY KEY, cents bigint NOT NULL)";
 
@@ -46,6 +47,38 @@ async fn the_migrator_hides_the_services_rows_only_if_the_new_schema_is_first_in
             assert_eq!(credit(&service, "first start").await, Outcome::Duplicate, "{migrators_path}");
         }
         assert_eq!(original.fetch_all("SELECT FROM tenant_a.processed_messages").await.unwrap().len(), 2);
+    }
+}
+
+/// The step in `docs/upgrading.md`. The original schema is `billing`, which the runbook's statements keep.
+#[tokio::test]
+async fn a_service_that_put_a_new_schema_first_gets_its_rows_back() {
+    const RENAME: &str = "ALTER TABLE processed_messages RENAME TO processed_events";
+    let database = Database::postgres().await;
+    let original = connect(&database, "billing").await;
+    original.execute("CREATE SCHEMA billing; CREATE TABLE processed_messages (id text)").await.unwrap();
+    migrator(&[WALLETS]).run(&original).await.unwrap();
+    original.execute("INSERT INTO wallets VALUES (1, 1000)").await.unwrap();
+
+    let with_new_schema = connect(&database, "public,billing").await;
+    migrator(&[WALLETS]).run(&with_new_schema).await.unwrap();
+    migrate_in(&with_new_schema, "public").await.unwrap();
+    assert_eq!(credit(&with_new_schema, "misplaced").await, Outcome::Processed(5));
+    with_new_schema.close().await;
+
+    let migrator = migrator(&[WALLETS, RENAME]);
+    migrator.run(&original).await.unwrap();
+    migrate_in(&original, "billing").await.unwrap();
+    original.execute("UPDATE wallets SET cents = cents + (SELECT cents FROM public.wallets)").await.unwrap();
+    let copy = recipe("operating", "New tables hide the old ones", 2).replace("billing.credit", "wallets.credit");
+    original.execute(AssertSqlSafe(copy)).await.unwrap();
+
+    for (message, balance) in [("first start", 1010), ("second start", 1015)] {
+        let service = connect(&database, "billing,public").await;
+        migrator.run(&service).await.unwrap();
+        migrate(&service).await.unwrap();
+        assert_eq!(credit(&service, "misplaced").await, Outcome::Duplicate);
+        assert_eq!(credit(&service, message).await, Outcome::Processed(balance));
     }
 }
 

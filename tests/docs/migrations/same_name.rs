@@ -53,9 +53,9 @@ where
     let migrator = migrator(&MIGRATIONS);
     migrator.run(&owner).await.unwrap();
     migrate(&owner).await.unwrap();
-    run(&grants()).await;
 
     // Step 3.
+    run(&grants()).await;
     let app = connect_app().await;
     let select_ids = "SELECT id FROM processed_events";
     if DB::NAME == "MySQL" {

@@ -85,23 +85,27 @@ async fn a_service_that_put_a_new_schema_first_gets_its_rows_back() {
 #[tokio::test]
 async fn a_path_with_every_current_schema_keeps_the_claims_and_an_extensions_operators() {
     let database = Database::postgres().await;
-    let original = connect(&database, "billing,public,extensions").await;
-    let tables = "
-        CREATE SCHEMA billing;
+    let original = connect(&database, r#""Billing",public,extensions"#).await;
+    let tables = r#"
+        CREATE SCHEMA "Billing";
         CREATE SCHEMA extensions;
         CREATE EXTENSION citext SCHEMA extensions;
         CREATE TABLE users AS SELECT 'Ada@example.com'::citext AS email;
-        CREATE TABLE invitations AS SELECT 'ada@example.com'::citext AS email";
+        CREATE TABLE invitations AS SELECT 'ada@example.com'::citext AS email"#;
     original.execute(tables).await.unwrap();
     original.execute(WALLETS).await.unwrap();
     migrate(&original).await.unwrap();
     assert_eq!(credit(&original, "old").await, Outcome::Processed(5));
 
     let schemas: Vec<String> = sqlx::query_scalar("SELECT current_schemas(false)").fetch_one(&original).await.unwrap();
-    for (path, matches) in [("billing,public", 0), (&schemas.join(","), 1)] {
+    let whole_path = schemas.join(",").replace("Billing", r#""Billing""#);
+    for (path, matches) in [(r#""Billing",public"#, 0), (&whole_path, 1)] {
         let service = connect(&database, path).await;
         assert_eq!(credit(&service, "old").await, Outcome::Duplicate, "{path}");
         let join = "SELECT FROM users JOIN invitations USING (email)";
         assert_eq!(service.fetch_all(join).await.unwrap().len(), matches, "{path}");
     }
+
+    let unquoted = connect(&database, &schemas.join(",")).await;
+    assert!(unquoted.execute("SELECT FROM processed_messages").await.is_err());
 }

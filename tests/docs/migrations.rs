@@ -7,7 +7,7 @@ use sqlx::SqlStr;
 use sqlx::migrate::{Migration, MigrationType, Migrator};
 
 /// Returns sqlx's migrator, with one of the service's own migrations for each statement.
-fn migrator(statements: &[&'static str]) -> Migrator {
+pub(crate) fn migrator(statements: &[&'static str]) -> Migrator {
     let migrations = (1..).zip(statements).map(|(version, sql)| {
         Migration::new(version, "own".into(), MigrationType::Simple, SqlStr::from_static(sql), false)
     });

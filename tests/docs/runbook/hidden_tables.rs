@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use idempotent_runtime::{Claim, Error, Outcome, deliver, migrate, migrate_in, position, purge, replay};
-use sqlx::migrate::{Migration, MigrationType, Migrator};
-use sqlx::{AssertSqlSafe, Executor as _, PgPool, Row as _, SqlStr};
+use sqlx::{AssertSqlSafe, Executor as _, PgPool, Row as _};
 
 use crate::fixture::{Fixture, grants, recipe};
+use crate::migrations::migrator;
 
 const PROCESSED: Outcome<()> = Outcome::Processed(());
 
@@ -123,9 +123,7 @@ async fn two_sets() -> Fixture {
 async fn the_migrator_hides_the_services_own_tables_if_another_schema_comes_first() {
     let db = two_sets().await;
     db.execute("GRANT CREATE ON SCHEMA billing, public TO app").await;
-    let create = SqlStr::from_static("CREATE TABLE credits (cents int)");
-    let migration = Migration::new(1, "credits".into(), MigrationType::Simple, create, false);
-    let migrator = Migrator::with_migrations(vec![migration]);
+    let migrator = migrator(&["CREATE TABLE credits (cents int)"]);
     migrator.run(&db.app).await.unwrap();
     db.execute("INSERT INTO credits VALUES (500)").await;
 

@@ -2,15 +2,17 @@
 groups:
   - name: idempotent
     rules:
+      # The first three alerts assume steady traffic. At a few messages an hour, even total failure alerts briefly or never.
       - alert: MessagesFail
         expr: |
-          sum by (consumer) (rate(idempotent_messages_total{outcome="failed"}[5m]))
+          sum by (consumer) (rate(idempotent_messages_total{outcome=~"failed|cancelled"}[5m]))
             / sum by (consumer) (rate(idempotent_messages_total[5m])) > 0.1
         for: 5m
         annotations:
-          summary: "{{ $labels.consumer }}: {{ $value | humanizePercentage }} of the deliveries fail"
+          summary: "{{ $labels.consumer }}: {{ $value | humanizePercentage }} of the deliveries fail or are cancelled"
           description: >-
             Find the error in the service's log and fix its cause, then redrive the dead letters.
+            If the log has "delivery cancelled", see "Deliveries are cancelled" in the runbook.
           runbook_url: idempotent-runtime/src/guide/operating.md#a-dead-letter-has-to-run-again
 
       - alert: DuplicatesRise
@@ -43,9 +45,10 @@ groups:
         expr: |
           sum by (job) (increase(idempotent_messages_total[1d])) > 0
             unless sum by (job) (increase(idempotent_purges_total[1d])) > 0
-        for: 1h
+        for: 1d
         annotations:
           summary: "{{ $labels.job }}: no purge has run for a day"
           description: >-
             Look for "cannot purge" in the service's log. If it is not there, nothing calls `purge_every`.
+            If a scheduled job calls `purge` instead, remove this alert, because those runs are not counted.
           runbook_url: idempotent-runtime/src/guide/operating.md#claims-grow

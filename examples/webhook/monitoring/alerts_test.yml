@@ -1,4 +1,7 @@
 # promtool test rules alerts_test.yml
+#
+# A handler's counters appear with its first message, at 1 for that outcome and at 0 for the others. The purge counter
+# appears at 0 when `purge_every` starts. A restart resets them all.
 rule_files: [alerts.yml]
 evaluation_interval: 5m
 tests:
@@ -43,14 +46,74 @@ tests:
         exp_samples:
           - { labels: 'ALERTS{alertname="ConsumerSilent", alertstate="firing", consumer="old"}', value: 1 }
 
-  - name: One service purges, and one does not
-    interval: 5m
+  - name: Cancelled deliveries count as failures, and 2% of them are too few
+    interval: 1m
     input_series:
-      - { series: 'idempotent_messages_total{job="healthy"}', values: 0+5x60 }
+      - { series: 'idempotent_messages_total{consumer="all", outcome="processed"}', values: _x3 0x21 _ 0x20 }
+      - { series: 'idempotent_messages_total{consumer="all", outcome="failed"}', values: _x3 0x21 _ 0x20 }
+      - { series: 'idempotent_messages_total{consumer="all", outcome="cancelled"}', values: _x3 1+100x21 _ 1+100x20 }
+      - { series: 'idempotent_messages_total{consumer="few", outcome="processed"}', values: _x3 1+98x21 _ 1+98x20 }
+      - { series: 'idempotent_messages_total{consumer="few", outcome="failed"}', values: _x3 0x21 _ 0x20 }
+      - { series: 'idempotent_messages_total{consumer="few", outcome="cancelled"}', values: _x3 0+2x21 _ 0+2x20 }
+      - { series: 'idempotent_messages_total{consumer="both", outcome="processed"}', values: _x3 1+86x21 _ 1+86x20 }
+      - { series: 'idempotent_messages_total{consumer="both", outcome="failed"}', values: _x3 0+7x21 _ 0+7x20 }
+      - { series: 'idempotent_messages_total{consumer="both", outcome="cancelled"}', values: _x3 0+7x21 _ 0+7x20 }
+    promql_expr_test:
+      - expr: max_over_time(ALERTS{alertstate="firing"}[45m])
+        eval_time: 45m
+        exp_samples:
+          - { labels: '{alertname="MessagesFail", alertstate="firing", consumer="all"}', value: 1 }
+          - { labels: '{alertname="MessagesFail", alertstate="firing", consumer="both"}', value: 1 }
+
+  - name: No alert fires on a healthy service's first day
+    interval: 1h
+    input_series:
+      - { series: 'idempotent_messages_total{job="hourly"}', values: 1+60x26 }
+      - { series: 'idempotent_purges_total{job="hourly"}', values: 0 0+1x25 }
+      - { series: 'idempotent_messages_total{job="twice a day"}', values: 1+60x26 }
+      - { series: 'idempotent_purges_total{job="twice a day"}', values: 0x12 1x11 2x1 }
+    promql_expr_test:
+      - expr: max_over_time(ALERTS{alertstate="firing"}[26h])
+        eval_time: 26h
+        exp_samples: []
+
+  - name: No alert fires for a service that purges hourly, and is deployed after 45 minutes and then every 90
+    interval: 15m
+    input_series:
+      - series: idempotent_messages_total{job="deployed"}
+        values: >-
+          1+15x2
+          1+15x5 1+15x5 1+15x5 1+15x5 1+15x5 1+15x5
+          1+15x5 1+15x5 1+15x5 1+15x5 1+15x5 1+15x5
+          1+15x5 1+15x5 1+15x5 1+15x5 1+15x5 1+15x5
+      - series: idempotent_purges_total{job="deployed"}
+        values: >-
+          0x2
+          0x4 1 0x4 1 0x4 1 0x4 1 0x4 1 0x4 1
+          0x4 1 0x4 1 0x4 1 0x4 1 0x4 1 0x4 1
+          0x4 1 0x4 1 0x4 1 0x4 1 0x4 1 0x4 1
+    promql_expr_test:
+      - expr: max_over_time(ALERTS{alertstate="firing"}[27h])
+        eval_time: 27h
+        exp_samples: []
+
+  - name: A service that never purges is reported after a day, and one that stops after two
+    interval: 1h
+    input_series:
+      - { series: 'idempotent_messages_total{job="healthy"}', values: 1+60x60 }
       - { series: 'idempotent_purges_total{job="healthy"}', values: 0+1x60 }
-      - { series: 'idempotent_messages_total{job="faulty"}', values: 0+5x60 }
+      - { series: 'idempotent_messages_total{job="never starts"}', values: 1+60x60 }
+      - { series: 'idempotent_messages_total{job="always fails"}', values: 1+60x60 }
+      - { series: 'idempotent_purges_total{job="always fails"}', values: 0x60 }
+      - { series: 'idempotent_messages_total{job="stops"}', values: 1+60x60 }
+      - { series: 'idempotent_purges_total{job="stops"}', values: 0+1x3 3x56 }
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
-        eval_time: 3h
+        eval_time: 1d2h
         exp_samples:
-          - { labels: 'ALERTS{alertname="NobodyPurges", alertstate="firing", job="faulty"}', value: 1 }
+          - { labels: 'ALERTS{alertname="NobodyPurges", alertstate="firing", job="never starts"}', value: 1 }
+          - { labels: 'ALERTS{alertname="NobodyPurges", alertstate="firing", job="always fails"}', value: 1 }
+      - expr: ALERTS{alertstate="firing", job=~"healthy|stops"}
+        eval_time: 2d3h
+        exp_samples:
+          - { labels: 'ALERTS{alertname="NobodyPurges", alertstate="firing", job="stops"}', value: 1 }

@@ -80,6 +80,10 @@ async fn delete_batch<DB: Database>(mut guard: ConnectionGuard<DB>, cursor: &mut
 #[expect(clippy::manual_async_fn, reason = "the signature promises that the future can be spawned")]
 pub fn purge_every<DB: Database>(pool: Pool<DB>, interval: Duration) -> impl Future<Output = ()> + Send + 'static {
     async move {
+        // Prometheus misses the first increase of a counter that starts at one.
+        #[cfg(feature = "metrics")]
+        metrics::counter!("idempotent_purges_total").increment(0);
+
         let purging = async {
             loop {
                 sleep(interval.max(MIN_INTERVAL)).await;

@@ -1,5 +1,6 @@
 //! Spans, logs and metrics.
 
+mod purges;
 mod secrets;
 mod spans;
 mod unfinished;

@@ -23,11 +23,12 @@ pub(crate) fn message_span(claim: &Claim) -> Span {
 
 /// Creates the span of a call that delivers `count` messages.
 pub(crate) fn batch_span(first: &Claim, count: usize) -> Span {
-    span(first.consumer, None, Some(count))
+    // OpenTelemetry has no unsigned integers, so it would get a `usize` as a string.
+    span(first.consumer, None, i64::try_from(count).ok())
 }
 
 /// The dotted fields use OpenTelemetry's names. There is no `messaging.system`, because only the caller knows the broker.
-fn span(consumer: &str, message: Option<&Claim>, count: Option<usize>) -> Span {
+fn span(consumer: &str, message: Option<&Claim>, count: Option<i64>) -> Span {
     let key = message.map(|claim| claim.key.as_str()).filter(|key| !key.is_empty());
     let position = message.and_then(|claim| claim.position.as_ref());
     tracing::info_span!(

@@ -85,7 +85,7 @@ pub enum Error {
     #[error("the transaction of `{consumer}` ended or was aborted before the handler returned, or held a cancelled `join` or an unfinished `COPY`; {}", if *claim_kept {
         "a redelivery would be skipped, so check which of the handler's writes were committed"
     } else {
-        "statements after the end may have autocommitted without a claim"
+        "check for an ignored SQL error; statements after the end may have autocommitted without a claim"
     })]
     TransactionLost {
         /// The handler's consumer name.
@@ -381,6 +381,7 @@ mod tests {
                 "`consecutive_from = 7`, but the message at index 3 has number 5",
             ),
             (Error::TransactionLost { consumer, claim_kept: true }, "a redelivery would be skipped"),
+            (Error::TransactionLost { consumer, claim_kept: false }, "check for an ignored SQL error"),
             (Error::TransactionLost { consumer, claim_kept: false }, "may have autocommitted"),
             (Error::ValueTooLarge { bytes: 1_048_577 }, "is 1048577 bytes"),
             (Error::ValueTooLarge { bytes: 1_048_576 }, "the limit is 127 levels"),

@@ -2,6 +2,7 @@
 
 mod conversion;
 mod own_check;
+mod stored_event;
 
 use idempotent_runtime::{deliver, purge, replay, testing};
 use servers::eventually;

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use idempotent_runtime::{Claim, Error, deliver};
+use futures_util::future::join_all;
+use idempotent_runtime::{Claim, Error, deliver, replay};
 use serde_json::Value;
 use servers::eventually;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -130,6 +131,24 @@ async fn a_response_is_replayed_only_for_the_same_account_and_body() {
 
     let error = create_payment(&db.app, 1, Some("k"), br#"{"cents": 900}"#).await.unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+}
+
+#[tokio::test]
+async fn a_large_answer_in_a_table_is_made_once_and_its_id_is_replayed() {
+    let db = Fixture::new().await;
+    db.execute("CREATE TABLE answers (id serial, body text); GRANT ALL ON answers, answers_id_seq TO app").await;
+    let (claim, answer) = (Claim::new("reports", "k").unwrap(), "a".repeat(1_500_000));
+    let error = replay(&db.app, &claim, async |_| Ok::<_, sqlx::Error>(answer.clone())).await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::ValueTooLarge { .. })), "{error}");
+
+    let store = async |tx: &mut PgTransaction<'_>| -> sqlx::Result<i32> {
+        let insert = sqlx::query_scalar("INSERT INTO answers (body) VALUES ($1) RETURNING id");
+        insert.bind(&answer).fetch_one(&mut **tx).await
+    };
+    for result in join_all((0..16).map(|_| replay(&db.app, &claim, store))).await {
+        assert_eq!(result.unwrap().value(), Some(1));
+    }
+    assert_eq!(db.count("answers WHERE length(body) = 1500000").await, 1);
 }
 
 #[tokio::test]

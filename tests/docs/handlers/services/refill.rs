@@ -7,11 +7,12 @@ use sqlx::{AssertSqlSafe, Executor as _, PgTransaction};
 use super::{DECLINED, PaymentApi};
 use crate::fixture::{Fixture, recipe};
 
+/// The flag is NULL until the first refill, as after `ADD COLUMN`, and false before later ones.
 const TABLES: &str = "
-CREATE TABLE wallets (id bigint PRIMARY KEY, cents bigint NOT NULL, refilling bool NOT NULL);
+CREATE TABLE wallets (id bigint PRIMARY KEY, cents bigint NOT NULL, refilling bool);
 CREATE TABLE jobs (id bigint);
 GRANT SELECT, INSERT, UPDATE ON wallets, jobs TO app;
-INSERT INTO wallets VALUES (1, 150, false)";
+INSERT INTO wallets VALUES (1, 150, NULL)";
 
 /// Takes 60 cents from the wallet, and returns whether that has left it low.
 async fn debit(tx: &mut PgTransaction<'_>) -> sqlx::Result<bool> {

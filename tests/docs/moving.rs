@@ -3,6 +3,7 @@
 mod conversion;
 mod own_check;
 mod stored_event;
+mod stored_failures;
 
 use idempotent_runtime::{deliver, purge, replay, testing};
 use servers::eventually;

@@ -62,7 +62,7 @@ async fn answer(pool: &PgPool, event: &Event, result: sqlx::Result<Outcome<()>>)
     }
 }
 
-#[idempotent(key = "{event.id}", retention = "36500d")]
+#[idempotent(key = "{event.id}", retention = "36500d", wait = "5m")]
 async fn pay_stored_event(tx: &mut PgTransaction<'_>, event: &Event) -> sqlx::Result<()> {
     pay(tx, event).await
 }

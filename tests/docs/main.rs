@@ -19,6 +19,7 @@ mod generated;
 #[expect(unused_imports, reason = "`use my_service as _` is exempt only if it names a dependency, not an alias")]
 mod handlers;
 mod http;
+mod hung_handler;
 mod keys;
 mod links;
 mod locks;

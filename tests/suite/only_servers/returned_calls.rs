@@ -1,4 +1,4 @@
-//! A call that has returned holds no lock, even if its runtime is never polled again.
+//! Without `join`, a call that has returned holds no lock, even if its runtime is never polled again.
 
 use std::thread;
 use std::time::{Duration, SystemTime};

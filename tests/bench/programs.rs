@@ -8,7 +8,7 @@ use std::{env, fs};
 
 use crate::Result;
 
-const RELEASE: &str = "a9683c6";
+const RELEASE: &str = "720f077";
 const SOURCES: &str = env!("CARGO_MANIFEST_DIR");
 
 pub(crate) fn target_directory() -> Result<PathBuf> {

@@ -33,6 +33,8 @@ pub enum Cut {
 #[derive(Default)]
 struct State {
     cut: Option<Cut>,
+    /// How many more requests with the cut's text pass before it happens.
+    matches_to_skip: usize,
     round_trips: usize,
     is_offline: bool,
     /// The address of the server that has replaced the first.
@@ -41,7 +43,7 @@ struct State {
     rewrites: Vec<(String, String)>,
     replacements: usize,
     /// What the clients have sent, if that is being recorded.
-    sent_bytes: Option<Vec<u8>>,
+    requests: Option<Vec<Vec<u8>>>,
 }
 
 impl Proxy {
@@ -73,7 +75,14 @@ impl Proxy {
 
     /// Closes one connection at this point. Other connections are unaffected.
     pub fn cut(&self, cut: Cut) {
-        lock(&self.state).cut = Some(cut);
+        self.cut_nth(0, cut);
+    }
+
+    /// Like [`cut`](Self::cut), but first forwards `n` requests that contain the cut's text.
+    pub fn cut_nth(&self, n: usize, cut: Cut) {
+        let mut state = lock(&self.state);
+        state.cut = Some(cut);
+        state.matches_to_skip = n;
     }
 
     /// Replaces text in every request. The lengths must be equal, because requests contain their own length.
@@ -111,8 +120,14 @@ impl Proxy {
 
     /// Returns what the clients have sent since the last call. The first call starts the recording.
     #[must_use]
+    pub fn take_requests(&self) -> Vec<Vec<u8>> {
+        lock(&self.state).requests.replace(Vec::new()).unwrap_or_default()
+    }
+
+    /// Like [`take_requests`](Self::take_requests), but joins them.
+    #[must_use]
     pub fn take_sent_bytes(&self) -> Vec<u8> {
-        lock(&self.state).sent_bytes.replace(Vec::new()).unwrap_or_default()
+        self.take_requests().concat()
     }
 
     /// Returns whether a cut is still pending.
@@ -158,6 +173,10 @@ impl State {
             }
             None => false,
         };
+        if happens && self.matches_to_skip > 0 {
+            self.matches_to_skip -= 1;
+            return None;
+        }
         self.cut.take_if(|_| happens)
     }
 }
@@ -183,8 +202,8 @@ async fn relay(mut client: TcpStream, server: String, state: Arc<Mutex<State>>) 
             state.round_trips += usize::from(is_request && answered);
             if is_request {
                 state.rewrite(chunk);
-                if let Some(sent_bytes) = &mut state.sent_bytes {
-                    sent_bytes.extend_from_slice(chunk);
+                if let Some(requests) = &mut state.requests {
+                    requests.push(chunk.to_vec());
                 }
             }
             state.cut_at(chunk, is_request)

@@ -81,6 +81,18 @@ async fn clients_of_pgbouncer_share_connections() {
 }
 
 #[tokio::test]
+async fn a_proxy_cuts_at_the_nth_match() {
+    let database = Database::postgres().await;
+    let proxy = Proxy::start(database.url()).await;
+    proxy.cut_nth(2, Cut::Before("INSERT"));
+    let mut connection = with_table(proxy.url()).await;
+    for is_forwarded in [true, true, false] {
+        assert_eq!(connection.execute("INSERT INTO t VALUES (1)").await.is_ok(), is_forwarded);
+    }
+    assert_eq!(rows(database.url()).await, 2);
+}
+
+#[tokio::test]
 async fn a_proxy_counts_round_trips() {
     for database in [Database::postgres().await, Database::mariadb().await] {
         let proxy = Proxy::start(database.url()).await;

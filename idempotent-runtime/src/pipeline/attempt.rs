@@ -18,6 +18,7 @@ use crate::store::guard::ConnectionGuard;
 use crate::store::interface::{BeginOptions, Condition, LockWait, Owner, Server, Store};
 use crate::store::request::execute_checked;
 use crate::store::timeout::{DEFAULT_WAIT, RETRY_TIMEOUT, with_timeout};
+use crate::store::token::random_token;
 
 /// Why an attempt left nothing for the handler to do.
 pub(crate) enum Unclaimed {
@@ -170,11 +171,11 @@ impl<'p, DB: BatchStore> Attempts<'p, DB> {
         with_timeout(DB::end_skipped(connection, self.server, unconfirmed)).await
     }
 
-    /// Retries after a transient error. That is safe, because the handler has not run.
+    /// Retries after a transient error. That is safe, because the handler has not run and the retry gets a new token.
     async fn retry_or_fail(
         &mut self,
         mut guard: ConnectionGuard<DB>,
-        delivery: &Delivery<'_>,
+        delivery: &mut Delivery<'_>,
         error: sqlx::Error,
     ) -> sqlx::Result<Next> {
         let class = match DB::classify(&error) {
@@ -212,6 +213,9 @@ impl<'p, DB: BatchStore> Attempts<'p, DB> {
         } else {
             back_off(self.start.elapsed()).await;
         }
+        // This attempt may have committed a position and lost the reply. With the same token, `lock_entities` would take
+        // that position for a row that the next attempt has just inserted, and so treat its entity as new.
+        delivery.token = random_token();
         Ok(Next::Retry)
     }
 

@@ -6,6 +6,7 @@ use idempotent_runtime::{
 use sqlx::Pool;
 
 use crate::Db;
+use crate::suite::harness::batches::Results;
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World};
 
@@ -50,7 +51,7 @@ impl Path {
             Self::Single | Self::Replay | Self::Join | Self::JoinReplay => vec![claim.clone()],
             _ => vec![neighbour("a.neighbour"), claim.clone(), neighbour("z.neighbour")],
         };
-        let results = Box::pin(self.results(&world.pool, &claims)).await;
+        let results = Box::pin(self.results(&world.pool, &claims, do_nothing)).await;
         let mut labels = labels(&results.unwrap_or_else(|error| vec![Err(error)]));
         let label = labels.remove(labels.len() / 2);
         assert!(labels.iter().all(|label| label == "processed"), "the neighbours of {claim:?}: {labels:?}");
@@ -59,14 +60,24 @@ impl Path {
 
     /// Delivers the messages, and fails if one of them does.
     pub(crate) async fn deliver_all(self, pool: &Pool<Db>, claims: &[Claim]) -> sqlx::Result<()> {
-        Box::pin(self.results(pool, claims)).await?.into_iter().try_for_each(|result| result.map(drop))
+        Box::pin(self.results(pool, claims, do_nothing)).await?.into_iter().try_for_each(|result| result.map(drop))
     }
 
-    /// Delivers the messages in order. The handler returns the index of its message, and a caller commits even after an error.
-    async fn results(self, pool: &Pool<Db>, claims: &[Claim]) -> sqlx::Result<Vec<sqlx::Result<Outcome<()>>>> {
-        let returning = |index: usize| async move |_: &mut Tx<'_>| Ok::<_, sqlx::Error>(index);
-        let for_each = async |_: &mut Tx<'_>, _: Vec<usize>| Ok::<_, sqlx::Error>(());
-        let for_batch = async |_: &mut Tx<'_>, index: usize| Ok::<_, sqlx::Error>(index);
+    /// Delivers the messages in order. A caller commits even after an error.
+    ///
+    /// The handler runs `body` with the index of its message, and returns that index.
+    pub(crate) async fn results<F>(self, pool: &Pool<Db>, claims: &[Claim], body: F) -> Results
+    where
+        F: AsyncFn(&mut Tx<'_>, usize) -> sqlx::Result<()> + Copy,
+    {
+        let returning = |index: usize| async move |tx: &mut Tx<'_>| body(tx, index).await.map(|()| index);
+        let for_each = async |tx: &mut Tx<'_>, indexes: Vec<usize>| {
+            for index in indexes {
+                body(tx, index).await?;
+            }
+            Ok::<_, sqlx::Error>(())
+        };
+        let for_batch = async |tx: &mut Tx<'_>, index: usize| body(tx, index).await.map(|()| index);
         let messages = claims.iter().cloned().zip(0..);
         let mut results = Vec::new();
         match self {
@@ -109,6 +120,10 @@ impl Path {
         }
         Ok(results.into_iter().map(without_value).collect())
     }
+}
+
+async fn do_nothing(_: &mut Tx<'_>, _: usize) -> sqlx::Result<()> {
+    Ok(())
 }
 
 fn without_value(result: sqlx::Result<Outcome<usize>>) -> sqlx::Result<Outcome<()>> {

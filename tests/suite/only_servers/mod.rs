@@ -10,6 +10,7 @@ mod cancellation;
 mod claim_insert_concurrency;
 mod commit_unknown;
 mod contention;
+mod cut_commits;
 mod join_outages;
 mod late_commits;
 mod lock_waits;

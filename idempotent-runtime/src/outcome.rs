@@ -1,6 +1,6 @@
 //! The results of successful deliveries.
 
-/// The result of a successful delivery. Acknowledge the message in every case.
+/// The result of a successful delivery. Acknowledge the message in every case. With `join`, commit first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Outcome<T> {
     /// The handler ran and returned this value, and its transaction committed. With `join`, the caller still has to commit.
@@ -19,7 +19,7 @@ impl<T> Outcome<T> {
         matches!(self, Self::Processed(_))
     }
 
-    /// Returns whether an earlier delivery processed the message.
+    /// Returns whether this is `Duplicate` or `Replayed`.
     pub const fn is_duplicate(&self) -> bool {
         matches!(self, Self::Duplicate | Self::Replayed(_))
     }

@@ -30,7 +30,7 @@ pub(super) fn batch_function(handler: &Ident, options: &Options, batch: &Batch) 
         "Runs `{handler}` for many values of `{message}` in one transaction.\n\n\
          # Idempotency\n\n\
          Shares its consumer, claims and options with `{handler}`, and returns one result for each message, in input \
-         order. A message whose result is `Ok` is committed and can be acknowledged, whatever its {outcome}. The body \
+         order. A message whose result is `Ok` can be acknowledged, whatever its {outcome}. The body \
          may run more than once for a message, but only one run commits.\n\n\
          # Errors\n\n\
          **Check every result in the `Vec`: `?` alone discards the messages' errors.** It handles only the outer `Err`, \

@@ -15,8 +15,7 @@ use crate::outcome::{Batch, Outcome};
 /// Claims the message and runs `handler` in the caller's transaction, unless the message was claimed before.
 ///
 /// This is the equivalent of `#[idempotent(join)]`. It works under a savepoint, and never commits or rolls back
-/// `transaction`. A duplicate, a stale message and an error leave nothing behind. Acknowledge the message only after you
-/// have committed, whatever the outcome.
+/// `transaction`. Acknowledge the message only after you have committed, whatever the outcome.
 ///
 /// ```
 /// # async fn example(pool: sqlx::SqlitePool) -> sqlx::Result<()> {

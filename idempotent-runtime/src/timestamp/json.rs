@@ -42,7 +42,7 @@ const MAX_MICROS: i64 = 253_402_300_800_000_000;
 /// Before you order events by time, read [Choose the number](crate::guide::order#choose-the-number).
 ///
 /// A sequence stores timestamps in microseconds and integers unchanged. To continue a sequence that was numbered by a
-/// [`UnixSeconds`](crate::UnixSeconds) field, use `timestamp()` and not the plain value.
+/// [`UnixSeconds`](crate::UnixSeconds) field of whole seconds, use `timestamp()` and not the plain value.
 ///
 /// # Text
 ///

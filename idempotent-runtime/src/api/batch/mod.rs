@@ -29,7 +29,7 @@ use crate::telemetry;
 /// Runs `handler` for each new message in one transaction, and returns one result for each message, in input order.
 ///
 /// `#[idempotent(batch(…))]` generates a call of this function. The handler receives the index of its message. An inner
-/// `Ok` is committed, and its message can be acknowledged. Up to 1,000 messages (100,000 on SQLite) share a
+/// `Ok` means that its message can be acknowledged. Up to 1,000 messages (100,000 on SQLite) share a
 /// transaction, and with it their locks, `now()` and any `SET LOCAL`.
 ///
 /// The results are those of single deliveries in input order. If a message fails, the transaction is rolled back, the

@@ -6,6 +6,7 @@ pub(crate) mod erase;
 mod hidden_tables;
 mod late_writes;
 mod lost_transaction;
+mod lowered_position;
 mod other_rows;
 pub(crate) mod rerun;
 mod rerun_joined;

@@ -122,8 +122,14 @@ impl<'p, DB: BatchStore> Attempts<'p, DB> {
             with_timeout(DB::protect(&mut transaction)).await?;
             return Ok(Claimed { transaction, cleanup });
         }
-        if delivery.has_advanced {
-            with_timeout(execute_checked::<DB>(&mut transaction, DB::COMMIT)).await?;
+        if delivery.has_advanced
+            && let Err(error) = with_timeout(execute_checked::<DB>(&mut transaction, DB::COMMIT)).await
+        {
+            // The position may have committed. With the same token, a retry would take it for a row that
+            // `lock_entities` has just inserted, and its entity for a new one. Other retries keep the token, so that
+            // they recognise their own claims in a table that cannot roll back, such as a MyISAM table.
+            delivery.token = random_token();
+            return Err(error.into());
         }
         Err(Unclaimed::NothingNew)
     }
@@ -171,11 +177,12 @@ impl<'p, DB: BatchStore> Attempts<'p, DB> {
         with_timeout(DB::end_skipped(connection, self.server, unconfirmed)).await
     }
 
-    /// Retries after a transient error. That is safe, because the handler has not run and the retry gets a new token.
+    /// Retries after a transient error. That is safe, because the handler has not run, and an attempt that may have
+    /// committed a position has replaced the token.
     async fn retry_or_fail(
         &mut self,
         mut guard: ConnectionGuard<DB>,
-        delivery: &mut Delivery<'_>,
+        delivery: &Delivery<'_>,
         error: sqlx::Error,
     ) -> sqlx::Result<Next> {
         let class = match DB::classify(&error) {
@@ -213,9 +220,6 @@ impl<'p, DB: BatchStore> Attempts<'p, DB> {
         } else {
             back_off(self.start.elapsed()).await;
         }
-        // This attempt may have committed a position and lost the reply. With the same token, `lock_entities` would take
-        // that position for a row that the next attempt has just inserted, and so treat its entity as new.
-        delivery.token = random_token();
         Ok(Next::Retry)
     }
 

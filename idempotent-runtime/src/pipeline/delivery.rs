@@ -29,7 +29,7 @@ pub(crate) struct Delivery<'a> {
     pub(super) rejected: Option<usize>,
     pub(super) loss: Option<Loss>,
     pub(super) scope: Option<Scope>,
-    /// The token of the first claim; later claims count up from it. Each attempt on a pool has its own.
+    /// The token of the first claim; later claims count up from it. A retry after a `COMMIT` has a new one.
     pub(super) token: i64,
     pub(crate) frame: Option<Arc<Frame>>,
 }

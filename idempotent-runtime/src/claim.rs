@@ -201,8 +201,8 @@ impl Claim {
     /// MySQL (except for a single key on a pool) and Citus can take up to a second longer.
     ///
     /// SQLite has one write lock, so there this limits the wait for any writer. Without it, and in a
-    /// [`join`](crate::join), the connection's `busy_timeout` applies, unless the transaction has already read, and the
-    /// error is SQLite's own.
+    /// [`join`](crate::join), the connection's `busy_timeout` applies, unless the transaction has already read, and in
+    /// either case the error is SQLite's own.
     #[must_use]
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = Some(wait);

@@ -89,7 +89,7 @@ where
 ///
 /// # Cancel safety
 ///
-/// If the future is dropped, do not commit `transaction`.
+/// If the future is dropped or the handler panics, do not commit `transaction`.
 #[cfg(feature = "replay")]
 pub async fn join_replay<DB, T, E, F>(
     transaction: &mut Transaction<'_, DB>,
@@ -117,7 +117,7 @@ where
 ///
 /// # Cancel safety
 ///
-/// If the future is dropped, do not commit `transaction`.
+/// If the future is dropped or the handler panics, do not commit `transaction`.
 pub async fn join_each<DB, M, T, E, F>(
     transaction: &mut Transaction<'_, DB>,
     messages: Vec<(Claim, M)>,

@@ -78,8 +78,8 @@ const MAX_NAMED_SCHEMAS: usize = 10;
 /// # Errors
 ///
 /// Returns [`Error::NotMigrated`](crate::Error::NotMigrated) if one of the names is taken by a table that is not this
-/// library's, in which case nothing is changed, or if the database refuses an upgrade. Such a table in a later schema of
-/// PostgreSQL's path is hidden instead. Other database errors are returned as they are.
+/// library's, in which case nothing is changed, or if the database refuses an upgrade. If that table is in a later
+/// schema of PostgreSQL's path, `migrate` hides it behind a new one instead. Other database errors are returned as they are.
 ///
 /// # Cancel safety
 ///

@@ -1,8 +1,9 @@
-//! Keeps deliveries that wait for a claim from exhausting the pool.
+//! Limits the connections that deliveries without `join` hold while they wait for a claim.
 //!
 //! Waiting for a lock in the database occupies a connection. Two rules limit that:
 //!
-//! - Deliveries of the same message or entity try to claim it one at a time. All but one wait in memory, in arrival order.
+//! - Single deliveries of the same message or entity try to claim it one at a time. All but one wait in memory, in arrival
+//!   order.
 //! - If more than half of the pool is in use, a delivery waits only briefly, returns its connection and tries again.
 //!
 //! Neither rule affects correctness. Only the database decides which delivery gets a claim.

@@ -1,10 +1,12 @@
 //! A TCP proxy that injects network faults.
 
 use std::io;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
 use url::Url;
 
@@ -44,6 +46,13 @@ struct State {
     replacements: usize,
     /// What the clients have sent, if that is being recorded.
     requests: Option<Vec<Vec<u8>>>,
+    interceptor: Option<mpsc::UnboundedSender<HeldRequest>>,
+}
+
+/// A request that waits for [`Proxy::intercept`].
+struct HeldRequest {
+    bytes: Vec<u8>,
+    forward: oneshot::Sender<Vec<u8>>,
 }
 
 impl Proxy {
@@ -95,6 +104,33 @@ impl Proxy {
     #[must_use]
     pub fn replacements(&self) -> usize {
         lock(&self.state).replacements
+    }
+
+    /// Runs `call`, and holds back its request number `n`, counted from 0, until `action` has returned. The action can
+    /// change the request.
+    ///
+    /// Returns the call's output, or `None` if it finished without sending that request.
+    pub async fn intercept<T>(
+        &self,
+        n: usize,
+        mut action: impl AsyncFnMut(&mut Vec<u8>),
+        call: impl Future<Output = T>,
+    ) -> Option<T> {
+        let (interceptor, mut requests) = mpsc::unbounded_channel();
+        lock(&self.state).interceptor = Some(interceptor);
+        let mut call = pin!(call);
+        for number in 0..=n {
+            let mut request = tokio::select! {
+                _ = &mut call => return None,
+                Some(request) = requests.recv() => request,
+            };
+            if number == n {
+                action(&mut request.bytes).await;
+            }
+            request.forward.send(request.bytes).expect("a waiting connection");
+        }
+        drop(requests);
+        Some(call.await)
     }
 
     /// Starts an outage: every connection is closed as soon as either side sends anything.
@@ -197,6 +233,8 @@ async fn relay(mut client: TcpStream, server: String, state: Arc<Mutex<State>>) 
         if chunk.is_empty() || lock(&state).is_offline || lock(&state).redirect != redirect {
             return Ok(());
         }
+        let mut intercepted = if is_request { hold(&state, chunk).await } else { None };
+        let chunk = intercepted.as_deref_mut().unwrap_or(chunk);
         let cut = {
             let mut state = lock(&state);
             state.round_trips += usize::from(is_request && answered);
@@ -221,6 +259,14 @@ async fn relay(mut client: TcpStream, server: String, state: Arc<Mutex<State>>) 
             Some(Cut::Bytes(left)) => return receiver.write_all(&chunk[..left]).await,
         }
     }
+}
+
+/// Passes a request through [`Proxy::intercept`], if that is waiting for one.
+async fn hold(state: &Mutex<State>, request: &[u8]) -> Option<Vec<u8>> {
+    let interceptor = lock(state).interceptor.clone()?;
+    let (forward, forwarded) = oneshot::channel();
+    interceptor.send(HeldRequest { bytes: request.to_vec(), forward }).ok()?;
+    forwarded.await.ok()
 }
 
 fn server_address(url: &Url) -> String {

@@ -17,7 +17,7 @@ use crate::store::errors::{Fault, fault};
 /// These errors are transient:
 ///
 /// - [`Error::InProgress`] and [`Error::CommitUnknown`];
-/// - [`Error::TransactionLost`] from [`join`](crate::join), if a lost connection or a deadlock ended the transaction;
+/// - [`Error::TransactionLost`] from [`join`](crate::join), if its cause is transient, as a lost connection or a deadlock is;
 /// - [`sqlx::Error::PoolTimedOut`], [`sqlx::Error::WorkerCrashed`], and the `Elapsed` of a tokio timeout;
 /// - [`sqlx::Error::Io`], unless its kind is `InvalidData`, which is how rustls rejects a certificate;
 /// - any [`io::Error`] whose kind says that a connection was refused, was lost or timed out, including `UnexpectedEof`;

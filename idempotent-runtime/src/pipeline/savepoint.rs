@@ -65,9 +65,9 @@ async fn claim_with_retries<DB: Store>(
     let wait = delivery.wait().unwrap_or(DEFAULT_WAIT);
     let start = Instant::now();
     loop {
-        let Some(savepoint) =
-            with_timeout(DB::create_savepoint(connection, &join.savepoint_name(), join.owner())).await?
-        else {
+        let created = with_timeout(DB::create_savepoint(connection, &join.savepoint_name(), join.owner())).await;
+        // A failure can abort or end the caller's transaction, and there may be no savepoint to roll back to.
+        let Some(savepoint) = created.map_err(|error| transaction_lost(delivery, join, &error))? else {
             return Err(Error::NoTransaction { consumer: delivery.consumer() }.into());
         };
         let server = savepoint.server;
@@ -80,7 +80,9 @@ async fn claim_with_retries<DB: Store>(
             _ => roll_back::<DB>(connection, join).await,
         };
         if let Err(error) = ended {
-            return Err(transaction_lost(delivery, join, &result.err().unwrap_or(error)));
+            // The library's own errors, such as a gap, do no harm to the transaction, so they cannot explain its loss.
+            let cause = result.err().filter(|claim_error| Error::find(claim_error).is_none()).unwrap_or(error);
+            return Err(transaction_lost(delivery, join, &cause));
         }
         join.settle();
 

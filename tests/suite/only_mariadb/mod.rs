@@ -6,6 +6,7 @@ mod batches;
 mod commit;
 mod durability;
 mod error_numbers;
+mod failed_savepoint;
 mod gap_locks;
 mod hung_duplicate;
 mod lock_order;

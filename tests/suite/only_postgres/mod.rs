@@ -6,6 +6,7 @@ mod citus;
 mod commit;
 mod conflicts;
 mod deferred_in_batch;
+mod failed_join_requests;
 mod large_catalog;
 mod outlived;
 mod partitions;

@@ -1,6 +1,8 @@
 //! Under `join`, an outage ends the caller's transaction. The error is `TransactionLost`, and it is transient.
 
-use idempotent_runtime::{Error, is_transient, join};
+use std::time::UNIX_EPOCH;
+
+use idempotent_runtime::{Claim, Error, is_transient, join};
 use servers::{Cut, Proxy};
 use sqlx::{AssertSqlSafe, Executor as _, Pool};
 use tokio::sync::Barrier;
@@ -114,6 +116,32 @@ async fn a_connection_that_is_lost_before_the_savepoint_is_transient() {
     let pool = Pool::<Db>::connect(proxy.url()).await.unwrap();
     let mut tx = pool.begin().await.unwrap();
     proxy.cut(Cut::Before("SAVEPOINT"));
-    let error = join(&mut tx, &claim("m"), async |tx| record(tx, "m").await).await.unwrap_err();
+    let error = expect_lost(join(&mut tx, &claim("m"), async |tx| record(tx, "m").await).await.unwrap_err());
     assert!(is_transient(&error), "{error}");
+}
+
+/// Loses the connection while the library rolls back the claim of a message that it has rejected.
+async fn assert_outage_replaces_rejection(rejected: Claim) {
+    let world = World::new().await;
+    let proxy = Proxy::start(world.database.url()).await;
+    let pool = Pool::<Db>::connect(proxy.url()).await.unwrap();
+    let body = async |_: &mut Tx<'_>| -> sqlx::Result<()> { panic!("the message was not rejected") };
+    for cut in [Cut::Before("ROLLBACK TO SAVEPOINT"), Cut::After("ROLLBACK TO SAVEPOINT")] {
+        assert_classified(true, 503, async || {
+            let mut tx = pool.begin().await.unwrap();
+            proxy.cut(cut);
+            expect_lost(join(&mut tx, &rejected, body).await.unwrap_err())
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn a_connection_that_is_lost_after_a_gap_is_transient() {
+    assert_outage_replaces_rejection(claim("m").sequence("entity", 2).consecutive_from(1)).await;
+}
+
+#[tokio::test]
+async fn a_connection_that_is_lost_after_an_expired_message_is_transient() {
+    assert_outage_replaces_rejection(claim("m").occurred_at(UNIX_EPOCH)).await;
 }

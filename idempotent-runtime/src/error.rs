@@ -31,6 +31,9 @@ pub enum Error {
         index: Option<usize>,
     },
     /// Another delivery of the message or its entity was still running at the end of the [`wait`](crate::Claim::wait).
+    ///
+    /// With `fingerprint` or `replay`, it can also mean that a purge deleted the message's expired claim before the
+    /// library could read it. The redelivery then runs the handler, as it does after any purge.
     #[error("`{consumer}` is still processing another delivery of this message or its entity; retry later")]
     InProgress {
         /// The handler's consumer name.
@@ -80,8 +83,9 @@ pub enum Error {
     /// [may have committed](crate::guide::errors#writes-after-the-transaction-has-ended). The variant does not show the
     /// latter, so pass the error that the call returned to [`Disposition::of`](crate::Disposition::of).
     ///
-    /// With [`join`](crate::join), the caller must not commit. It also gets this error if the connection was lost, and
-    /// [`is_transient`](crate::is_transient) tells such an outage from a mistake of the handler.
+    /// With [`join`](crate::join), the caller must not commit. It also gets this error if the connection was lost, or if
+    /// the library could not create its savepoint. [`is_transient`](crate::is_transient) says whether the cause is likely
+    /// to pass.
     #[error("the transaction of `{consumer}` ended or was aborted before the handler returned, or held a cancelled `join` or an unfinished `COPY`; {}", if *claim_kept {
         "a redelivery would be skipped, so check which of the handler's writes were committed"
     } else {

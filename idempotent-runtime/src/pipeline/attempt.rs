@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use super::commit::Claimed;
 use super::delivery::{Decision, Delivery, Mode};
+use super::duplicates::Originals;
 use super::nesting::Frame;
 use super::pools::with_state;
 use super::waiting::{Permit, affordable_lock_wait, back_off};
@@ -172,7 +173,7 @@ impl<'p, DB: BatchStore> Attempts<'p, DB> {
         };
         Permit::succeed(&mut self.permit);
         delivery.work.decisions = vec![Decision::Duplicate { value: None }];
-        let is_known_to_exist = duplicates::compare_with_stored::<DB>(connection, delivery).await?;
+        let is_known_to_exist = duplicates::compare_with_stored::<DB>(connection, delivery).await? == Originals::Found;
         let unconfirmed = (!is_known_to_exist).then_some(claim);
         with_timeout(DB::end_skipped(connection, self.server, unconfirmed)).await
     }

@@ -1,8 +1,10 @@
 //! Inserts the claims of a delivery, and decides which messages run.
 
 use super::delivery::{Decision, Delivery};
+use super::duplicates::Originals;
 use super::input_order::decide_in_input_order;
 use super::{duplicates, expiry};
+use crate::error::Error;
 use crate::store::interface::{Inserted, LockWait, Store};
 use crate::store::rows::NewClaim;
 use crate::store::timeout::with_timeout;
@@ -49,7 +51,11 @@ pub(super) async fn decide<DB: Store>(
         })
         .collect();
 
-    duplicates::compare_with_stored::<DB>(connection, delivery).await?;
+    if duplicates::compare_with_stored::<DB>(connection, delivery).await? == Originals::Missing {
+        // A purge has deleted a claim since the insert. Inserting it again here would check `occurred_at` against
+        // `inserted.now`, which is from before the purge.
+        return Err(Error::InProgress { consumer: delivery.consumer() }.into());
+    }
     decide_in_input_order::<DB>(connection, delivery, lock_wait).await?;
     expiry::check_timestamps::<DB>(connection, delivery, inserted.now).await?;
     #[cfg(feature = "testing")]

@@ -7,13 +7,20 @@ use crate::store::interface::Store;
 use crate::store::rows::PrimaryKey;
 use crate::store::timeout::with_timeout;
 
+/// Whether [`compare_with_stored`] found the claims that it needed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Originals {
+    NotNeeded,
+    Found,
+    /// At least one was not found, so the comparison is incomplete.
+    Missing,
+}
+
 /// Reads the stored claims of the duplicates that have a fingerprint to compare or a value to replay.
-///
-/// Returns whether it has read any.
 pub(super) async fn compare_with_stored<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &mut Delivery<'_>,
-) -> sqlx::Result<bool> {
+) -> sqlx::Result<Originals> {
     let mut duplicates = Vec::new();
     for (index, claim) in delivery.claims.iter().enumerate() {
         let needs_original = delivery.mode != Mode::Each && (delivery.replays || claim.fingerprint.is_some());
@@ -22,15 +29,12 @@ pub(super) async fn compare_with_stored<DB: Store>(
         }
     }
 
-    let mut has_read = false;
     for chunk in duplicates.chunks(DB::MAX_ROWS) {
         let keys: Vec<_> = chunk.iter().map(|(_, key)| *key).collect();
         let stored = with_timeout(DB::fetch_duplicates(connection, &keys)).await?;
-        has_read |= !stored.is_empty();
         let stored: HashMap<_, _> = stored.iter().map(|claim| (claim.primary_key(), claim)).collect();
         for &(index, key) in chunk {
-            // A purge may have deleted it since the insert.
-            let Some(original) = stored.get(&key) else { continue };
+            let Some(original) = stored.get(&key) else { return Ok(Originals::Missing) };
             delivery.work.decisions[index] = if conflicts(delivery, index, original.fingerprint.as_deref()) {
                 Decision::FingerprintMismatch
             } else {
@@ -38,7 +42,7 @@ pub(super) async fn compare_with_stored<DB: Store>(
             };
         }
     }
-    Ok(has_read)
+    Ok(if duplicates.is_empty() { Originals::NotNeeded } else { Originals::Found })
 }
 
 /// Decides about a message that has the same key as `original`, which runs earlier in this delivery.

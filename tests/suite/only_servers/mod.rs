@@ -19,6 +19,7 @@ mod migration_outages;
 mod outlived;
 mod outside_effects;
 mod purge_concurrency;
+mod purge_during_call;
 mod reply_timeouts;
 mod returned_calls;
 mod round_trips;

@@ -2,6 +2,7 @@
 
 mod conversion;
 mod own_check;
+mod rollback;
 mod stored_event;
 mod stored_failures;
 
@@ -14,11 +15,19 @@ use crate::fixture::{Fixture, recipe};
 // The first two blocks are versions of one handler, which `conversion` compares.
 include_page!("moving.2");
 include_page!("moving.3");
-include_page!("moving.4");
 include_page!("moving.5");
 
 const MARK_PAID: &str = "INSERT INTO orders (id, status) VALUES ($1, 'paid') ON CONFLICT DO NOTHING";
 const INSERT_INVOICE: &str = "INSERT INTO invoices (order_id) VALUES ($1)";
+
+/// A module of its own shows that the listing has all its imports.
+mod ids {
+    include_page!("moving.4");
+
+    pub(super) async fn import(pool: &PgPool) -> sqlx::Result<Vec<String>> {
+        import_ids(pool).await
+    }
+}
 
 mod before {
     use super::{Claim, Fixture, INSERT_INVOICE, MARK_PAID, PgPool, deliver, one_connection, testing};
@@ -112,7 +121,7 @@ pub(crate) mod imports {
     }
 
     pub(crate) async fn ids(pool: &PgPool) {
-        assert_eq!(super::import_ids(pool).await.unwrap(), [""; 0]);
+        assert_eq!(super::ids::import(pool).await.unwrap(), [""; 0]);
     }
 
     pub(crate) async fn responses(pool: &PgPool) {
@@ -294,7 +303,7 @@ async fn imported_ids_are_duplicates_and_a_blank_one_stops_nothing() {
     sqlx::query(insert).bind(awkward_keys()).execute(&db.app).await.unwrap();
 
     for _ in 0..2 {
-        let rejected = import_ids(&db.app).await.unwrap();
+        let rejected = ids::import(&db.app).await.unwrap();
         assert!(matches!(&rejected[..], [blank] if blank.starts_with("\" \":")), "{rejected:#?}");
     }
 

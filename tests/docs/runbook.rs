@@ -10,6 +10,7 @@ mod lowered_position;
 mod other_rows;
 pub(crate) mod rerun;
 mod rerun_joined;
+mod silent_server;
 mod tenant_in_both_sets;
 
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 
 use crate::fixture::recipe;
 
-include_page!("operating");
+include_page!("operating.1");
 
 pub(crate) fn statement() -> String {
     recipe("operating", "A customer's data has to be erased", 0)

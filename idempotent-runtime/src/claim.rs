@@ -200,9 +200,12 @@ impl Claim {
     ///
     /// MySQL (except for a single key on a pool) and Citus can take up to a second longer.
     ///
-    /// SQLite has one write lock, so there this limits the wait for any writer. Without it, and in a
-    /// [`join`](crate::join), the connection's `busy_timeout` applies, unless the transaction has already read, and in
-    /// either case the error is SQLite's own.
+    /// SQLite has one write lock, so there a delivery waits for any other writer:
+    ///
+    /// - If you set `wait`, it waits that long, and then fails with `InProgress`.
+    /// - If you do not, it waits for the connection's `busy_timeout`, and then fails with SQLite's "database is locked".
+    /// - With [`join`](crate::join), `wait` has no effect. The limit is `busy_timeout`, and the error is "database is
+    ///   locked". If your transaction has already read, the call does not wait for the writer, and fails at once.
     #[must_use]
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = Some(wait);

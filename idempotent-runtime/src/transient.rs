@@ -17,7 +17,8 @@ use crate::store::errors::{Fault, fault};
 /// These errors are transient:
 ///
 /// - [`Error::InProgress`] and [`Error::CommitUnknown`];
-/// - [`Error::TransactionLost`] from [`join`](crate::join), if its cause is transient, as a lost connection or a deadlock is;
+/// - [`Error::TransactionLost`] from [`join`](crate::join), if a lost connection or a deadlock ended the transaction,
+///   or if a transient error kept the library from creating its savepoint;
 /// - [`sqlx::Error::PoolTimedOut`], [`sqlx::Error::WorkerCrashed`], and the `Elapsed` of a tokio timeout;
 /// - [`sqlx::Error::Io`], unless its kind is `InvalidData`, which is how rustls rejects a certificate;
 /// - any [`io::Error`] whose kind says that a connection was refused, was lost or timed out, including `UnexpectedEof`;

@@ -1,6 +1,6 @@
 //! Compares duplicates with the messages that they repeat.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use super::delivery::{Decision, Delivery, Mode};
 use crate::store::interface::Store;
@@ -32,9 +32,15 @@ pub(super) async fn compare_with_stored<DB: Store>(
     for chunk in duplicates.chunks(DB::MAX_ROWS) {
         let keys: Vec<_> = chunk.iter().map(|(_, key)| *key).collect();
         let stored = with_timeout(DB::fetch_duplicates(connection, &keys)).await?;
+        // The rows are counted, because an altered column, such as a `char(n)`, can return a key in another spelling.
+        // That claim has not gone, and its duplicate would be retried until a purge let it run again.
+        let distinct_keys: HashSet<_> = keys.iter().collect();
+        if stored.len() < distinct_keys.len() {
+            return Ok(Originals::Missing);
+        }
         let stored: HashMap<_, _> = stored.iter().map(|claim| (claim.primary_key(), claim)).collect();
         for &(index, key) in chunk {
-            let Some(original) = stored.get(&key) else { return Ok(Originals::Missing) };
+            let Some(original) = stored.get(&key) else { continue };
             delivery.work.decisions[index] = if conflicts(delivery, index, original.fingerprint.as_deref()) {
                 Decision::FingerprintMismatch
             } else {

@@ -9,6 +9,7 @@ mod deferred_in_batch;
 mod failed_join_requests;
 mod large_catalog;
 mod outlived;
+mod padded_keys;
 mod partitions;
 mod pgbouncer;
 mod renamed_savepoints;

@@ -29,7 +29,7 @@ async fn the_purge_counts_as_before_or_after_the_call() {
         for path in paths {
             let mut messages = vec![message.clone()];
             if matches!(path, Batch | ReplayBatch) {
-                messages.push(claim("neighbour"));
+                messages.extend([claim("new"), unexpired_duplicate()]);
             }
             let case = Case { world: &world, path, original: original.clone(), messages };
             let allowed = [case.run(Purge::AfterCall).await.unwrap(), case.run(Purge::BeforeCall).await.unwrap()];
@@ -43,6 +43,11 @@ async fn the_purge_counts_as_before_or_after_the_call() {
             assert!(allowed.iter().all(|end| ends.contains(end)), "row {row}, {path:?}: {ends:?}");
         }
     }
+}
+
+/// A batch reads this claim together with the expired one, and still finds it after the purge.
+fn unexpired_duplicate() -> Claim {
+    claim("unexpired").fingerprint("a")
 }
 
 #[derive(Clone, Copy)]
@@ -71,7 +76,7 @@ impl Case<'_> {
     /// Returns `None` if the call has no such request.
     async fn run(&self, moment: Purge) -> Option<EndState> {
         let world = self.world;
-        self.store_expired_claim().await;
+        self.store_claims().await;
         let proxy = Proxy::start(world.database.url()).await;
         // A new pool, because the library remembers for each pool how its batches went.
         let pool = PoolOptions::new().max_connections(1).connect(proxy.url()).await.unwrap();
@@ -98,11 +103,12 @@ impl Case<'_> {
         })
     }
 
-    async fn store_expired_claim(&self) {
+    async fn store_claims(&self) {
         let clear = "DELETE FROM processed_messages; DELETE FROM processed_messages_positions; DELETE FROM effects";
         self.world.run(clear).await;
         self.path.deliver_all(&self.world.pool, std::slice::from_ref(&self.original)).await.unwrap();
         self.world.run("UPDATE processed_messages SET expires_at = '2001-01-01'").await;
+        self.path.deliver_all(&self.world.pool, &[unexpired_duplicate()]).await.unwrap();
     }
 
     /// Makes the call, redelivers once what is retryable, and names each message's last answer.

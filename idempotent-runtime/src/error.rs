@@ -33,7 +33,7 @@ pub enum Error {
     /// Another delivery of the message or its entity was still running at the end of the [`wait`](crate::Claim::wait).
     ///
     /// With `fingerprint` or `replay`, it can also mean that a purge deleted the message's expired claim before the
-    /// library could read it. The redelivery then runs the handler, as it does after any purge.
+    /// library could read it. The redelivery then finds no claim, as after any purge, so the handler can run again.
     #[error("`{consumer}` is still processing another delivery of this message or its entity; retry later")]
     InProgress {
         /// The handler's consumer name.

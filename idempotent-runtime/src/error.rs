@@ -30,11 +30,15 @@ pub enum Error {
         /// The message's index, if it was part of a batch.
         index: Option<usize>,
     },
-    /// Another delivery of the message or its entity was still running at the end of the [`wait`](crate::Claim::wait).
+    /// Another transaction was still in the way at the end of the [`wait`](crate::Claim::wait). That is usually another
+    /// delivery of the message or its entity. On SQLite it can be any other writer, and on MySQL and MariaDB any
+    /// transaction that holds a gap lock.
     ///
     /// With `fingerprint` or `replay`, it can also mean that a purge deleted the message's expired claim before the
     /// library could read it. The redelivery then finds no claim, as after any purge, so the handler can run again.
-    #[error("`{consumer}` is still processing another delivery of this message or its entity; retry later")]
+    #[error(
+        "another transaction was in the way of `{consumer}`, usually a delivery of this message or its entity; retry later"
+    )]
     InProgress {
         /// The handler's consumer name.
         consumer: &'static str,
@@ -303,9 +307,13 @@ impl DatabaseError for Error {
 
 /// An [`Error::TransactionLost`] with a fact that the public variant has no field for. Downcasting finds the variant.
 #[derive(Debug, thiserror::Error)]
-#[error("{}", match kind {
-    LossKind::Transient => format!("after a lost connection or a deadlock, {error}"),
-    LossKind::Outlived => format!("{error}; the handler went on, so check for its writes before running the message again"),
+#[error("{}", match (kind, error) {
+    (LossKind::Transient, Error::TransactionLost { consumer, .. }) => format!(
+        "the caller of `{consumer}` lost its transaction, as happens after a deadlock or a lost connection; run all of \
+         it again in a new one. Its writes can have committed only if the handler broke a rule, for example by \
+         ignoring a failed statement and going on"
+    ),
+    _ => format!("{error}; the handler went on, so check for its writes before running the message again"),
 })]
 struct LostTransaction {
     error: Error,
@@ -411,7 +419,7 @@ mod tests {
     #[test]
     fn the_kind_of_a_loss_decides_and_its_variant_is_still_found() {
         for (kind, expected, text) in [
-            (LossKind::Transient, (true, Retry, 503), "after a lost connection or a deadlock"),
+            (LossKind::Transient, (true, Retry, 503), "the caller of `shop` lost its transaction"),
             (LossKind::Outlived, (false, DeadLetter, 500), "check for its writes"),
         ] {
             let error = kind.error("shop");

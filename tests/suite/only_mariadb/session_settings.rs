@@ -1,5 +1,6 @@
 //! Deliveries on connections with non-default settings.
 
+use futures_util::future::join_all;
 use idempotent_runtime::{Outcome, deliver_each, join, purge, replay, testing};
 use sqlx::{AssertSqlSafe, Executor as _, MySqlPool, MySqlTransaction};
 
@@ -33,6 +34,36 @@ async fn old_snapshot_does_not_hide_a_claim() {
         let other = MySqlPool::connect(world.database.url()).await.unwrap();
         assert!(deliver_to(&other, "m", async |tx| record(tx, "m").await).await.unwrap().is_processed());
         assert!(world.deliver("m").await.unwrap().is_duplicate());
+    }
+}
+
+/// A comment commits after the first read of four transactions, which each deliver it again and then a reply to it.
+#[tokio::test]
+async fn the_caller_of_join_sees_a_newer_duplicates_rows_only_at_read_committed() {
+    for (begin, expected) in [("BEGIN", "orphan"), ("SET TRANSACTION ISOLATION LEVEL READ COMMITTED; BEGIN", "reply")] {
+        // With this setting on, MariaDB reports a conflict instead of the duplicate.
+        let world = World::with(beginning_with("SET @none = NULL /*M! , innodb_snapshot_isolation = 0 */")).await;
+        let mut callers = Vec::new();
+        for _ in 0..4 {
+            let mut tx = world.pool.begin_with(begin).await.unwrap();
+            tx.execute("SELECT * FROM effects").await.unwrap();
+            callers.push(tx);
+        }
+        assert!(world.deliver("comment").await.unwrap().is_processed());
+
+        let store_reply = async |tx: &mut MySqlTransaction<'_>| {
+            let parent = tx.fetch_optional("SELECT id FROM effects WHERE id = 'comment'").await?;
+            record(tx, if parent.is_some() { "reply" } else { "orphan" }).await
+        };
+        join_all(callers.into_iter().map(async |mut tx| {
+            let comment = join(&mut tx, &claim("comment"), async |tx| record(tx, "comment").await).await;
+            assert!(comment.unwrap().is_duplicate(), "{begin}");
+            join(&mut tx, &claim("reply"), store_reply).await.unwrap();
+            tx.commit().await.unwrap();
+        }))
+        .await;
+        let stored = world.number(&format!("SELECT count(*) FROM effects WHERE id = '{expected}'")).await;
+        assert_eq!((stored, world.effects().await), (1, 2), "{begin}");
     }
 }
 

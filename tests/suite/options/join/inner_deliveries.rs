@@ -2,7 +2,8 @@
 
 use std::future::pending;
 
-use idempotent_runtime::{Claim, Outcome, join, join_each};
+use futures_util::future::join_all;
+use idempotent_runtime::{Claim, Outcome, deliver, is_transient, join, join_each};
 use servers::{Proxy, log};
 use sqlx::pool::PoolOptions;
 use sqlx::{Connection as _, Pool};
@@ -42,6 +43,57 @@ async fn it_commits_after_inner_deliveries_that_failed_or_were_skipped() {
     });
     assert_eq!(delivery.await.unwrap(), Outcome::Processed(()));
     assert_eq!((world.effects().await, world.claims().await), (2, 2));
+}
+
+/// Delivers eight overlapping copies of a message, retries their transient errors, and asserts that one is processed.
+async fn deliver_copies(deliver: impl AsyncFn() -> sqlx::Result<Outcome<()>>) {
+    let copies = (0..8).map(async |_| {
+        loop {
+            match deliver().await {
+                Err(error) if is_transient(&error) => {}
+                result => return result.unwrap(),
+            }
+        }
+    });
+    assert_eq!(join_all(copies).await.iter().filter(|outcome| outcome.is_processed()).count(), 1);
+}
+
+async fn debit(tx: &mut Tx<'_>) -> sqlx::Result<()> {
+    record(tx, "debit").await
+}
+
+async fn withdraw(tx: &mut Tx<'_>, key: &str) -> sqlx::Result<Outcome<()>> {
+    join(tx, &Claim::new("withdraw", key)?, debit).await
+}
+
+/// A client withdraws and then transfers with the same key. Returns the numbers of debits and credits.
+async fn withdraw_and_transfer(debit_payer: impl AsyncFn(&mut Tx<'_>, &str) -> sqlx::Result<()>) -> (i64, i64) {
+    let (world, key) = (World::new().await, "order-7");
+    deliver_copies(async || {
+        let mut tx = world.pool.begin().await?;
+        let outcome = withdraw(&mut tx, key).await?;
+        tx.commit().await?;
+        Ok(outcome)
+    })
+    .await;
+    deliver_copies(async || {
+        let transfer = async |tx: &mut Tx<'_>| {
+            debit_payer(tx, key).await?;
+            record(tx, "credit").await
+        };
+        deliver(&world.pool, &Claim::new("transfer", key)?, transfer).await
+    })
+    .await;
+    (
+        world.number("SELECT count(*) FROM effects WHERE id = 'debit'").await,
+        world.number("SELECT count(*) FROM effects WHERE id = 'credit'").await,
+    )
+}
+
+#[tokio::test]
+async fn it_commits_without_the_step_of_an_inner_handler_whose_key_was_used_but_with_that_of_a_plain_function() {
+    assert_eq!(withdraw_and_transfer(async |tx, key| withdraw(tx, key).await.map(drop)).await, (1, 1));
+    assert_eq!(withdraw_and_transfer(async |tx, _| debit(tx).await).await, (2, 1));
 }
 
 /// Cancels the delivery of an old and a new message after its first write.

@@ -310,7 +310,7 @@ impl DatabaseError for Error {
 #[error("{}", match (kind, error) {
     (LossKind::Transient, Error::TransactionLost { consumer, .. }) => format!(
         "the caller of `{consumer}` lost its transaction, as happens after a deadlock or a lost connection; run all of \
-         it again in a new one. Its writes can have committed only if the handler broke a rule, for example by \
+         it again in a new one. The handler's writes can have committed only if it broke a rule, for example by \
          ignoring a failed statement and going on"
     ),
     _ => format!("{error}; the handler went on, so check for its writes before running the message again"),

@@ -128,8 +128,9 @@ async fn harmless_changes_are_not_reported() {
 #[tokio::test]
 async fn an_invalid_index_does_not_count() {
     let world = World::new().await;
+    // Citus cannot rename a distributed table in a request that has several statements.
+    world.run("ALTER TABLE processed_messages RENAME TO original").await;
     let invalid_indexes = "
-        ALTER TABLE processed_messages RENAME TO original;
         CREATE TABLE processed_messages (LIKE original) PARTITION BY LIST (consumer);
         CREATE TABLE leaf PARTITION OF processed_messages DEFAULT;
         CREATE UNIQUE INDEX ON ONLY processed_messages (consumer, sender, key);
@@ -149,7 +150,8 @@ async fn a_view_needs_no_index_but_must_have_the_current_columns() {
         let name = table.name;
         let view =
             |columns| format!("CREATE OR REPLACE VIEW {name} AS SELECT {} FROM old_{name}", tables::quoted(columns));
-        world.run(&format!("ALTER TABLE {name} RENAME TO old_{name}; {}", view(table.format_1))).await;
+        world.run(&format!("ALTER TABLE {name} RENAME TO old_{name}")).await;
+        world.run(&view(table.format_1)).await;
         assert_refused(migrate(&world.pool).await, "no primary key", name);
         assert_no_defect(&world, &view(table.columns)).await;
         assert!(!log::has_line(&["cannot create the index"]), "{}", log::text());

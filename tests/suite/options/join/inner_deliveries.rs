@@ -48,12 +48,13 @@ async fn it_commits_after_inner_deliveries_that_failed_or_were_skipped() {
 /// Delivers eight overlapping copies of a message, retries their transient errors, and asserts that one is processed.
 async fn deliver_copies(deliver: impl AsyncFn() -> sqlx::Result<Outcome<()>>) {
     let copies = (0..8).map(async |_| {
-        loop {
+        for _ in 0..20 {
             match deliver().await {
                 Err(error) if is_transient(&error) => {}
                 result => return result.unwrap(),
             }
         }
+        deliver().await.unwrap()
     });
     assert_eq!(join_all(copies).await.iter().filter(|outcome| outcome.is_processed()).count(), 1);
 }

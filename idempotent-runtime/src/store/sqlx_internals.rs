@@ -32,7 +32,7 @@
 //! - On MySQL too, each `flush` reads one unread error, which [`drain`] relies on. Test: `each_flush_reads_one_unread_error`.
 //! - On SQLite, `sqlx::query` runs several statements, which sqlx's documentation calls deprecated. Every commit relies on
 //!   it. If sqlx drops that, use `raw_sql` in `protect` and `fetch_raw` of `sqlite/mod.rs`. The suite passes with it, but a
-//!   delivery then takes 19% more instructions in the client. Test: `a_prepared_query_runs_several_statements`.
+//!   delivery then takes 21% more instructions in the client. Test: `a_prepared_query_runs_several_statements`.
 //! - On SQLite, `begin()` resets the count if the transaction has ended.
 //!   Test: `begin_resets_the_count_after_the_transaction_has_ended`.
 //! - On SQLite, a rollback to a missing savepoint leaves the transaction open.

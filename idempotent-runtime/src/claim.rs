@@ -99,7 +99,9 @@ impl Claim {
         Self::without_key(consumer).sequence(entity, number).validate()
     }
 
-    /// Sets the scope in which the key is unique, such as a provider, a queue or a tenant.
+    /// Sets the scope of the key and the entity, such as a provider, a queue or a tenant.
+    ///
+    /// Each sender has its own claims and [its own positions](crate::guide::order#choose-a-rule).
     #[must_use]
     pub fn sender(self, sender: impl KeyPart) -> Self {
         self.set_sender(&sender.__template("{sender}"))

@@ -54,8 +54,9 @@ pub fn check_types(types: Types<'_>, claim: Claim) -> Claim {
             second_type,
             "one handler serves two types, which share their claims: a message for one is skipped as a duplicate if \
              the other has used its key. Give each type its own `sender`, as in `sender = \"{{event.kind()}}\"` or \
-             `sender = \"{{self.name()}}\"`. If the handler is deployed, read `idempotent_runtime::guide::changing` \
-             first"
+             `sender = \"{{self.name()}}\"`, unless they are event types that share an entity's numbering in a \
+             `sequence`. For those, see `idempotent_runtime::guide::order`. If the handler is deployed, read \
+             `idempotent_runtime::guide::changing` first"
         );
     }
     claim

@@ -5,7 +5,7 @@ use std::time::Duration;
 use idempotent_runtime::{Claim, Template, Ties, deliver, join, migrate_in};
 use sqlx::{Executor as _, PgPool, PgTransaction};
 
-use super::{DAY, Recipes, claim};
+use super::{DAY, Recipes, claim, days_ago};
 use crate::fixture::{Fixture, recipe};
 use crate::moving::imports;
 
@@ -176,6 +176,27 @@ async fn a_raised_retention_needs_the_steps_without_occurred_at_too() {
         db.purge_after_days(20).await;
         for id in ["purged", "kept", "new", "rollout"] {
             new_instance(id).await;
+        }
+        assert_eq!(db.count("payments").await, payments);
+    }
+}
+
+#[tokio::test]
+async fn a_new_message_with_a_purged_key_needs_the_import_with_occurred_at_too() {
+    for (imports_keys, payments) in [(false, 4), (true, 3)] {
+        let db = Fixture::new().await;
+        let new_message = |id| order(id).occurred_at(days_ago(0));
+        pay(&db.app, new_message("purged")).await;
+        db.purge_after_days(8).await;
+        pay(&db.app, new_message("kept")).await;
+
+        extend(&db).await;
+        if imports_keys {
+            import(&db, &["purged", "kept"]).await;
+        }
+        db.purge_after_days(20).await;
+        for id in ["purged", "kept", "new"] {
+            pay(&db.app, new_message(id).retention(Duration::from_secs(30 * DAY))).await;
         }
         assert_eq!(db.count("payments").await, payments);
     }

@@ -1,8 +1,10 @@
 //! The steps for changing a number or an entity, and for letting ties run.
 
-use idempotent_runtime::{Claim, Outcome, Template, Ties, UnixMillis, UnixSeconds};
+use futures_util::future::try_join_all;
+use idempotent_runtime::{Claim, Outcome, Template, Ties, UnixMillis, UnixSeconds, deliver, join};
+use sqlx::{Executor as _, PgTransaction};
 
-use super::{PROCESSED, Recipes, run};
+use super::{PROCESSED, Recipes, claim, run};
 use crate::fixture::{Fixture, recipe};
 use crate::moving::imports;
 
@@ -93,4 +95,59 @@ async fn without_a_key_a_failed_message_is_settled_after_the_positions_are_conve
         }
         db.execute("DELETE FROM processed_messages_positions").await;
     }
+}
+
+const REMOVE_SENDERS: &str = "
+UPDATE processed_messages_positions SET consumer = 'shop.orders-v2', sender = '' WHERE consumer = 'shop.orders'";
+
+const KEEP_HIGHEST: &str = "
+DELETE FROM processed_messages_positions AS low USING processed_messages_positions AS high
+WHERE low.consumer = 'shop.orders' AND high.consumer = low.consumer AND high.entity = low.entity
+AND (low.number, low.sender) < (high.number, high.sender)";
+
+async fn store_version(tx: &mut PgTransaction<'_>, version: i64) -> sqlx::Result<()> {
+    sqlx::query("UPDATE orders SET status = $1::text").bind(version).execute(&mut **tx).await.map(drop)
+}
+
+/// Returns a database in which order 7 has got version 4 from the sender `web`, and then version 2 from `till`.
+async fn order_with_two_senders() -> Fixture {
+    let db = Fixture::new().await;
+    db.execute("INSERT INTO orders (id) VALUES ('7')").await;
+    for (source, version) in [("web", 4), ("till", 2)] {
+        let old = claim("shop.orders", version).sender(source).sequence(7, version);
+        assert_eq!(deliver(&db.app, &old, async |tx| store_version(tx, version).await).await.unwrap(), PROCESSED);
+    }
+    db
+}
+
+/// Delivers eight overlapping copies under both the new and the old key, and counts those whose body ran.
+async fn send_with_both_keys(db: &Fixture, source: &str, version: i64) -> usize {
+    let outer = claim("shop.orders-v2", (source, version)).sequence(7, version);
+    let inner = claim("shop.orders", version).sender(source);
+    let body = async |tx: &mut PgTransaction<'_>| join(tx, &inner, async |tx| store_version(tx, version).await).await;
+    let outcomes = try_join_all((0..8).map(|_| deliver(&db.app, &outer, body))).await.unwrap();
+    outcomes.into_iter().filter(|outcome| *outcome == Outcome::Processed(PROCESSED)).count()
+}
+
+#[tokio::test]
+async fn moving_the_source_to_the_key_without_the_steps_reruns_an_old_message() {
+    let db = order_with_two_senders().await;
+    assert_eq!(run(&db.app, claim("shop.orders", ("till", 2)).sequence(7, 2)).await.unwrap(), PROCESSED);
+}
+
+#[tokio::test]
+async fn merged_positions_stop_every_number_up_to_the_highest_but_do_not_repair_the_row() {
+    let db = order_with_two_senders().await;
+    let error = db.app.execute(REMOVE_SENDERS).await.unwrap_err();
+    assert!(error.as_database_error().unwrap().is_unique_violation(), "{error}");
+
+    db.execute(KEEP_HIGHEST).await;
+    db.execute(REMOVE_SENDERS).await;
+    for (source, version) in [("till", 2), ("till", 3), ("web", 4)] {
+        assert_eq!(send_with_both_keys(&db, source, version).await, 0, "{version}");
+    }
+    assert_eq!(db.count("orders WHERE status = '2'").await, 1);
+
+    assert_eq!(send_with_both_keys(&db, "till", 5).await, 1);
+    assert_eq!(db.count("orders WHERE status = '5'").await, 1);
 }

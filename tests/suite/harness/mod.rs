@@ -25,7 +25,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use idempotent_runtime::{Claim, Outcome, deliver};
+use futures_util::future::join_all;
+use idempotent_runtime::{Claim, Outcome, deliver, is_transient};
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _, Pool, Transaction};
 use tokio::process::{Child, Command};
@@ -197,6 +198,20 @@ where
     F: AsyncFnOnce(&mut Tx<'_>) -> sqlx::Result<()>,
 {
     deliver(pool, &claim(key), handler).await
+}
+
+/// Delivers eight overlapping copies of a message, retries their transient errors, and counts those that are processed.
+pub(crate) async fn processed_copies(deliver: impl AsyncFn() -> sqlx::Result<Outcome<()>>) -> usize {
+    let copies = (0..8).map(async |_| {
+        for _ in 0..20 {
+            match deliver().await {
+                Err(error) if is_transient(&error) => {}
+                result => return result.unwrap(),
+            }
+        }
+        deliver().await.unwrap()
+    });
+    join_all(copies).await.iter().filter(|outcome| outcome.is_processed()).count()
 }
 
 /// Inserts a row into `effects`.

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use crate::Db;
-use crate::suite::harness::{World, claim, random, record};
+use crate::suite::harness::{World, claim, processed_copies, random, record};
 
 pub(super) struct Order {
     pub(super) id: &'static str,
@@ -42,6 +42,31 @@ async fn a_late_message_is_stale() {
         assert_eq!(update(&world.pool, Order { id, version }).await.unwrap(), expected, "{id} {version}");
     }
     assert_eq!((world.effects().await, world.claims().await), (3, 3));
+}
+
+#[idempotent(key = "{id}", sender = "{source}", sequence(entity = "{order.id}", number = "order.version"))]
+async fn source_in_sender(tx: &mut Transaction<'_, Db>, source: &str, id: u8, order: &Order) -> sqlx::Result<()> {
+    record(tx, &order.version.to_string()).await
+}
+
+#[idempotent(key = "{source}:{id}", sequence(entity = "{order.id}", number = "order.version"))]
+async fn source_in_key(tx: &mut Transaction<'_, Db>, source: &str, id: u8, order: &Order) -> sqlx::Result<()> {
+    record(tx, &order.version.to_string()).await
+}
+
+#[tokio::test]
+async fn two_sources_share_a_position_if_they_are_named_in_the_key_and_not_in_the_sender() {
+    let world = World::new().await;
+    let (mut in_sender, mut in_key) = (Vec::new(), Vec::new());
+    // Both sources use the id 8.
+    for (source, id, version) in [("web", 8, 3), ("till", 7, 2), ("till", 8, 4)] {
+        let order = Order { id: "a", version };
+        in_sender.push(processed_copies(async || source_in_sender(&world.pool, source, id, &order).await).await);
+        in_key.push(processed_copies(async || source_in_key(&world.pool, source, id, &order).await).await);
+    }
+    assert_eq!(in_sender, [1, 1, 1]);
+    assert_eq!(in_key, [1, 0, 1]);
+    assert_eq!(world.effects().await, 5);
 }
 
 #[tokio::test]

@@ -1,9 +1,9 @@
-//! Whether a handler may commit, after a delivery that joined its transaction was skipped, failed or was cancelled.
+//! What a handler commits, after a delivery that joined its transaction ran, was skipped, failed or was cancelled.
 
 use std::future::pending;
+use std::time::Duration;
 
-use futures_util::future::join_all;
-use idempotent_runtime::{Claim, Outcome, deliver, is_transient, join, join_each};
+use idempotent_runtime::{Claim, Outcome, deliver, join, join_each, purge};
 use servers::{Proxy, log};
 use sqlx::pool::PoolOptions;
 use sqlx::{Connection as _, Pool};
@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use crate::Db;
 use crate::suite::harness::cancelled_join::{cancel_join, inner_claims};
 use crate::suite::harness::results::labels;
-use crate::suite::harness::{Tx, World, claim, deliver_to, drop_after, record};
+use crate::suite::harness::{Tx, World, claim, deliver_to, drop_after, processed_copies, record};
 
 fn messages(keys: &[&str]) -> Vec<(Claim, ())> {
     keys.iter().map(|key| (claim(key), ())).collect()
@@ -45,18 +45,9 @@ async fn it_commits_after_inner_deliveries_that_failed_or_were_skipped() {
     assert_eq!((world.effects().await, world.claims().await), (2, 2));
 }
 
-/// Delivers eight overlapping copies of a message, retries their transient errors, and asserts that one is processed.
+/// Delivers overlapping copies of a message, and asserts that one is processed.
 async fn deliver_copies(deliver: impl AsyncFn() -> sqlx::Result<Outcome<()>>) {
-    let copies = (0..8).map(async |_| {
-        for _ in 0..20 {
-            match deliver().await {
-                Err(error) if is_transient(&error) => {}
-                result => return result.unwrap(),
-            }
-        }
-        deliver().await.unwrap()
-    });
-    assert_eq!(join_all(copies).await.iter().filter(|outcome| outcome.is_processed()).count(), 1);
+    assert_eq!(processed_copies(deliver).await, 1);
 }
 
 async fn debit(tx: &mut Tx<'_>) -> sqlx::Result<()> {
@@ -95,6 +86,49 @@ async fn withdraw_and_transfer(debit_payer: impl AsyncFn(&mut Tx<'_>, &str) -> s
 async fn it_commits_without_the_step_of_an_inner_handler_whose_key_was_used_but_with_that_of_a_plain_function() {
     assert_eq!(withdraw_and_transfer(async |tx, key| withdraw(tx, key).await.map(drop)).await, (1, 1));
     assert_eq!(withdraw_and_transfer(async |tx, _| debit(tx).await).await, (2, 1));
+}
+
+/// Delivers a new message whose handler calls an inner one to take an order's stock.
+async fn ask_for_stock(world: &World, outer: &Claim, inner: &Claim) {
+    let take_stock = async |tx: &mut Tx<'_>| join(tx, inner, async |tx| record(tx, "stock").await).await.map(drop);
+    deliver_copies(async || deliver(&world.pool, outer, take_stock).await).await;
+}
+
+async fn purge_after_30_days(world: &World) {
+    let earlier = match <Db as sqlx::Database>::NAME {
+        "SQLite" => "strftime('%Y-%m-%d %H:%M:%f', expires_at, '-30 days')",
+        _ => "expires_at - INTERVAL '30' DAY",
+    };
+    world.run(&format!("UPDATE processed_messages SET expires_at = {earlier}")).await;
+    purge(&world.pool).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_inner_step_repeats_after_a_purge_unless_it_has_a_long_retention_of_its_own() {
+    let long = Duration::from_hours(36_500 * 24);
+    let stock = Claim::new("stock", "order-1").unwrap();
+    for (inner, times_taken) in [(stock.clone(), 2), (stock.retention(long), 1)] {
+        let world = World::new().await;
+        ask_for_stock(&world, &claim("placed").retention(long), &inner).await;
+        purge_after_30_days(&world).await;
+        ask_for_stock(&world, &claim("paid").retention(long), &inner).await;
+        assert_eq!(world.effects().await, times_taken);
+    }
+}
+
+#[tokio::test]
+async fn an_inner_step_is_skipped_for_a_second_tenant_unless_the_tenant_is_its_own_sender() {
+    for (has_sender, times_taken) in [(false, 1), (true, 2)] {
+        let world = World::new().await;
+        for tenant in ["acme", "globex"] {
+            let stock = Claim::new("stock", "order-1").unwrap();
+            let inner = if has_sender { stock.sender(tenant) } else { stock };
+            for event in ["placed", "paid"] {
+                ask_for_stock(&world, &claim(event).sender(tenant), &inner).await;
+            }
+        }
+        assert_eq!(world.effects().await, times_taken);
+    }
 }
 
 /// Cancels the delivery of an old and a new message after its first write.

@@ -53,9 +53,10 @@ pub fn check_types(types: Types<'_>, claim: Claim) -> Claim {
             first_type,
             second_type,
             "one handler serves two types, which share their claims: a message for one is skipped as a duplicate if \
-             the other has used its key. Give each type its own `sender`, as in `sender = \"{{event.kind()}}\"` or \
-             `sender = \"{{self.name()}}\"`, unless they are event types that share an entity's numbering in a \
-             `sequence`. For those, see `idempotent_runtime::guide::order`. If the handler is deployed, read \
+             the other has used its key. If the types are the handler's `Self`, give each its own `sender`, as in \
+             `sender = \"{{self.name()}}\"`. Do the same for event types, as in `sender = \"{{event.kind()}}\"`, \
+             unless they share an entity's numbering in a `sequence`: for those, see \
+             `idempotent_runtime::guide::order`. If the handler is deployed, read \
              `idempotent_runtime::guide::changing` first"
         );
     }

@@ -8,7 +8,9 @@ mod missing_claims;
 mod missing_sender;
 mod numeric_column;
 mod rebuild;
+mod second_tenant;
 mod sequence;
+mod shared_key;
 mod shared_name;
 mod wrong_key;
 
@@ -74,6 +76,9 @@ async fn insert_payment(tx: &mut PgTransaction<'_>, account: i64, body: &[u8]) -
 const PROCESSED: Outcome<()> = Outcome::Processed(());
 const DAY: u64 = 24 * 60 * 60;
 
+/// How many deliveries of one message overlap.
+const COPIES: usize = 8;
+
 async fn run<DB: Database>(pool: &Pool<DB>, claim: Claim) -> sqlx::Result<Outcome<()>> {
     deliver(pool, &claim, async |_| Ok(())).await
 }
@@ -100,6 +105,7 @@ struct Recipes {
     move_before_skipped: String,
     delete_claims: String,
     move_back: String,
+    replace_sender: String,
     convert_numbers: String,
     delete_positions: String,
     convert_entities: String,
@@ -115,6 +121,7 @@ impl Recipes {
             move_before_skipped: recipe("changing", "Correct a wrong key", 1),
             delete_claims: recipe("changing", "Correct a wrong key", 2),
             move_back: recipe("changing", "Correct a wrong key", 3),
+            replace_sender: recipe("changing", "Add a second tenant", 0),
             convert_numbers: recipe("changing", "Change the type of a number", 0),
             delete_positions: recipe("changing", "Replace a timestamp with a version", 0),
             convert_entities: recipe("changing", "Change an entity", 0),

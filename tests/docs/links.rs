@@ -150,10 +150,13 @@ fn sections_link_to_the_steps_that_their_readers_need() {
     for (page, heading, anchor) in [
         (reference, "Warnings", "#correct-a-wrong-key"),
         (&changing, "Edits", "#correct-a-wrong-key"),
+        (&changing, "Edits", "#add-a-second-tenant"),
         (&changing, "Edits", "#replace-a-timestamp-with-a-version"),
         (&changing, "Edits", "#let-ties-run"),
         (&changing, "Correct a wrong key", "#an-entity-is-blocked"),
         (&changing, "Change a key or a sender", "#correct-a-wrong-key"),
+        (&changing, "Change a key or a sender", "#add-a-second-tenant"),
+        (&page("tenants"), "Separate the tenants of a deployed handler", "#add-a-second-tenant"),
         (&operating, "Duplicates rise", "#correct-a-wrong-key"),
         (&operating, "A processed message has to run again", "#pass-a-key-to-the-other-service"),
     ] {

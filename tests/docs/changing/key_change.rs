@@ -9,20 +9,20 @@ use crate::fixture::Fixture;
 #[tokio::test]
 async fn claiming_both_keys_lets_old_and_new_instances_run_together() {
     let db = Fixture::new().await;
-    let event = |id: &str, version| OrderPaid { event_id: id.to_owned(), order: "7".to_owned(), version, cents: 500 };
-    let old_instance = async |id: &str| run(&db.app, claim("billing.orders", id)).await.unwrap();
-    let both_keys = async |id, version| order_paid(&db.app, &event(id, version)).await.unwrap();
-    let after_step_3 = async |version: i64| run(&db.app, claim("billing.orders-v2", ("7", version))).await.unwrap();
+    let event = |source: &str, id: &str| OrderPaid { source: source.to_owned(), id: id.to_owned(), cents: 500 };
+    let old_instance = async |source, id| run(&db.app, claim("billing.orders", id).sender(source)).await.unwrap();
+    let both_keys = async |source, id| order_paid(&db.app, &event(source, id)).await.unwrap();
+    let after_step_3 = async |source, id| run(&db.app, claim("billing.orders-v2", (source, id))).await.unwrap();
 
-    assert_eq!(old_instance("evt_1").await, PROCESSED);
-    assert_eq!(both_keys("evt_1", 1).await, Outcome::Processed(Outcome::Duplicate));
-    assert_eq!(both_keys("evt_2", 2).await, Outcome::Processed(PROCESSED));
-    assert_eq!(old_instance("evt_2").await, Outcome::Duplicate);
-    assert_eq!(both_keys("another id for version 2", 2).await, Outcome::Duplicate);
+    assert_eq!(old_instance("web", "evt_1").await, PROCESSED);
+    assert_eq!(both_keys("web", "evt_1").await, Outcome::Processed(Outcome::Duplicate));
+    assert_eq!(both_keys("till", "evt_1").await, Outcome::Processed(PROCESSED));
+    assert_eq!(old_instance("till", "evt_1").await, Outcome::Duplicate);
+    assert_eq!(both_keys("till", "evt_1").await, Outcome::Duplicate);
     assert_eq!(db.count("payments").await, 1);
 
-    assert_eq!(after_step_3(2).await, Outcome::Duplicate);
-    assert_eq!(after_step_3(3).await, PROCESSED);
+    assert_eq!(after_step_3("till", "evt_1").await, Outcome::Duplicate);
+    assert_eq!(after_step_3("till", "evt_2").await, PROCESSED);
 }
 
 #[tokio::test]
@@ -62,13 +62,13 @@ async fn a_response_is_replayed_at_every_step_of_a_key_change() {
 #[tokio::test]
 async fn the_new_claim_lasts_as_long_as_the_old_one() {
     let db = Fixture::new().await;
-    let event = OrderPaid { event_id: "evt_1".to_owned(), order: "7".to_owned(), version: 1, cents: 500 };
+    let event = OrderPaid { source: "web".to_owned(), id: "evt_1".to_owned(), cents: 500 };
     order_paid(&db.app, &event).await.unwrap();
 
     // Step 3 has deleted the old handler, and the retry comes on the last day.
     db.execute("UPDATE processed_messages SET expires_at = expires_at - interval '29 days'").await;
     assert_eq!(purge(&db.app).await.unwrap(), 0);
-    assert_eq!(run(&db.app, claim("billing.orders-v2", ("7", 1))).await.unwrap(), Outcome::Duplicate);
+    assert_eq!(run(&db.app, claim("billing.orders-v2", ("web", "evt_1"))).await.unwrap(), Outcome::Duplicate);
 }
 
 #[tokio::test]

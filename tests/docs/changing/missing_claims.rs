@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use idempotent_runtime::{Claim, Template, Ties, deliver, join, migrate_in};
 use sqlx::{Executor as _, PgPool, PgTransaction};
 
-use super::{DAY, Recipes, claim, days_ago};
+use super::{COPIES, DAY, Recipes, claim, days_ago, run};
 use crate::fixture::{Fixture, recipe};
 use crate::moving::imports;
 
@@ -197,6 +198,43 @@ async fn a_new_message_with_a_purged_key_needs_the_import_with_occurred_at_too()
         db.purge_after_days(20).await;
         for id in ["purged", "kept", "new"] {
             pay(&db.app, new_message(id).retention(Duration::from_secs(30 * DAY))).await;
+        }
+        assert_eq!(db.count("payments").await, payments);
+    }
+}
+
+/// Settling a message first runs those that wait before it, and one of them can have a purged key.
+#[tokio::test]
+async fn for_a_second_tenant_the_retention_is_raised_before_a_message_is_settled() {
+    for (raises_first, payments) in [(false, 3), (true, 2)] {
+        let db = Fixture::new().await;
+        let send = async |id| {
+            let claim = order(id).retention(Duration::from_secs(30 * DAY));
+            join_all((0..COPIES).map(|_| pay(&db.app, claim.clone()))).await;
+        };
+        let raise = async {
+            extend(&db).await;
+            import(&db, &["purged", "kept"]).await;
+        };
+        let settle = async {
+            send("purged").await;
+            run(&db.app, order("failed").retention(Duration::from_secs(36_500 * DAY))).await.unwrap();
+        };
+        pay(&db.app, claim("shop.fulfil", "order-purged")).await;
+        db.purge_after_days(8).await;
+        pay(&db.app, claim("shop.fulfil", "order-kept")).await;
+
+        db.execute(&Recipes::read().replace_sender.replace("acme", "storefront")).await;
+        if raises_first {
+            raise.await;
+            settle.await;
+        } else {
+            settle.await;
+            raise.await;
+        }
+        db.purge_after_days(20).await;
+        for id in ["purged", "kept", "failed"] {
+            send(id).await;
         }
         assert_eq!(db.count("payments").await, payments);
     }

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use idempotent_runtime::{deliver, migrate_in};
 use servers::eventually;
 use sqlx::{Executor as _, PgConnection};
@@ -134,6 +134,27 @@ async fn a_rerun_sends_the_key_of_the_first_run() {
     db.execute(&delete_claim.replace("billing.grant_credit", "tests.charge_order").replace("stripe", "")).await;
     assert!(charge_order(&db.app, "evt_123", &api).await.unwrap().is_processed());
     assert_eq!(api.charges(), ["evt_123"]);
+}
+
+#[tokio::test]
+async fn a_rerun_after_a_change_of_sender_charges_again() {
+    let db = Fixture::new().await;
+    let api = PaymentApi::default();
+    let send = async |claim: Claim| {
+        let key = claim.idempotency_key("charge");
+        try_join_all((0..16).map(|_| deliver(&db.app, &claim, async |_| api.charge("7", &key).await))).await.unwrap();
+    };
+    let message = || Claim::new("shop.fulfil", "evt_123").unwrap();
+    send(message()).await;
+
+    db.execute(&recipe("changing", "Add a second tenant", 0)).await;
+    send(message().sender("acme")).await;
+    assert_eq!(api.charges(), ["7"]);
+
+    let [_, delete_claim] = crate::runbook::rerun::statements();
+    db.execute(&delete_claim.replace("billing.grant_credit", "shop.fulfil").replace("stripe", "acme")).await;
+    send(message().sender("acme")).await;
+    assert_eq!(api.charges(), ["7", "7"]);
 }
 
 #[idempotent(key = "{event}")]

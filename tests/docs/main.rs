@@ -39,4 +39,5 @@ mod scale;
 mod senders;
 mod stripe;
 mod tenants;
+mod ties;
 mod tutorial;

@@ -3,15 +3,18 @@
 //! A program cannot have two versions of one handler, so a `Claim` stands in for the version that is not on the page.
 
 mod add_sequence;
+mod finer_key;
 mod key_change;
 mod missing_claims;
 mod missing_sender;
 mod numeric_column;
+mod overlapping;
 mod rebuild;
 mod second_tenant;
 mod sequence;
 mod shared_key;
 mod shared_name;
+mod split;
 mod wrong_key;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -1,25 +1,15 @@
 //! The steps for adding a second tenant.
 
-use futures_util::future::try_join_all;
-use idempotent_runtime::{Claim, Database, Error, Outcome, migrate, replay, testing};
+use idempotent_runtime::{Claim, Database, Error, Outcome, Template, migrate, testing};
 use sqlx::{Executor, Pool};
 
-use super::{COPIES, Recipes, claim, execute, run};
+use super::overlapping::{assert_runs_once, assert_skipped};
+use super::{Recipes, claim, execute, run};
+use crate::fixture::Fixture;
 
 /// Returns the claim for a version of order 7, without a sender.
 fn event(version: i64) -> Claim {
     claim("shop.fulfil", format!("evt_{version}")).sequence(7, version).fingerprint("content")
-}
-
-/// Delivers overlapping copies to a body that returns `response`.
-async fn send<DB: Database>(pool: &Pool<DB>, claim: Claim, response: i64) -> sqlx::Result<Vec<Outcome<i64>>> {
-    try_join_all((0..COPIES).map(|_| replay(pool, &claim, async |_| Ok(response)))).await
-}
-
-async fn assert_runs_once<DB: Database>(pool: &Pool<DB>, claim: Claim, response: i64) {
-    let mut outcomes = send(pool, claim, response).await.unwrap();
-    outcomes.retain(|outcome| *outcome != Outcome::Replayed(response));
-    assert_eq!(outcomes, [Outcome::Processed(response)]);
 }
 
 async fn check_steps<DB: Database>(database: servers::Database)
@@ -42,7 +32,7 @@ where
 
     // Version 2 has no claim, so only the position stops it.
     for (version, expected) in [(2, Outcome::Stale), (1, Outcome::Replayed(101)), (3, Outcome::Replayed(103))] {
-        assert_eq!(send(&pool, event(version).sender("acme"), 0).await.unwrap(), vec![expected; COPIES]);
+        assert_skipped(&pool, event(version).sender("acme"), expected).await;
     }
     assert_runs_once(&pool, event(4).sender("acme"), 104).await;
 
@@ -70,4 +60,37 @@ async fn each_tenants_messages_run_once_on_mariadb() {
 #[tokio::test]
 async fn each_tenants_messages_run_once_on_sqlite() {
     check_steps::<sqlx::Sqlite>(servers::Database::sqlite().await).await;
+}
+
+#[tokio::test]
+async fn adding_the_tenant_to_each_accounts_sender_repeats_messages_despite_the_steps() {
+    let db = Fixture::new().await;
+    assert_runs_once(&db.app, event(1).sender(42), 101).await;
+
+    let stored = testing::stored(&db.app).await.unwrap();
+    db.execute(&Recipes::read().replace_sender).await;
+    assert_eq!(testing::stored(&db.app).await.unwrap(), stored);
+
+    let sender = Template::new("{tenant}:{account}", &[&"acme", &42]).unwrap();
+    assert_runs_once(&db.app, event(1).sender(sender), 201).await;
+}
+
+#[tokio::test]
+async fn accounts_that_keep_their_senders_need_no_steps() {
+    let db = Fixture::new().await;
+    for account in [42, 43] {
+        assert_runs_once(&db.app, event(2).sender(account), 100 + account).await;
+    }
+
+    // The new version passes text, which has the same stored form as the number.
+    for account in [42, 43] {
+        let acme = |version| event(version).sender(account.to_string());
+        let globex = |version| event(version).sender(format!("globex:{account}"));
+        for version in [1, 2, 3] {
+            assert_runs_once(&db.app, globex(version), 200 + account).await;
+        }
+        assert_skipped(&db.app, acme(1), Outcome::Stale).await;
+        assert_skipped(&db.app, acme(2), Outcome::Replayed(100 + account)).await;
+        assert_runs_once(&db.app, acme(3), 300 + account).await;
+    }
 }

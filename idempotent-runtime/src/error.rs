@@ -135,7 +135,7 @@ pub enum Error {
     },
     /// Two handlers in this program have the same consumer name, so each would skip the other's messages.
     #[error(
-        "several handlers are named `{consumer}` ({handlers}); keep one, or give each its own `consumer = \"…\"`, leaving this name to the one that is already deployed"
+        "several handlers are named `{consumer}` ({handlers}); keep one, or give each its own `consumer = \"…\"`, leaving this name to the one that is already deployed (if you are splitting a deployed handler, read `idempotent_runtime::guide::changing` first)"
     )]
     ConsumerCollision {
         /// The handler's consumer name.

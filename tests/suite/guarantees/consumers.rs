@@ -99,6 +99,7 @@ async fn handlers_that_share_a_name_are_rejected() {
         let text = Error::find(&error).unwrap().to_string();
         assert!(text.contains("consumers::billing::grant_credit"), "{text}");
         assert!(text.contains("consumers::mail::send_receipt"), "{text}");
+        assert!(text.contains("idempotent_runtime::guide::changing"), "{text}");
     }
     assert_eq!((world.effects().await, world.claims().await), (0, 0));
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use backon::{ExponentialBuilder, Retryable as _};
 use idempotent_runtime::Error;
+use sqlx::postgres::{PgDatabaseError, PgSeverity};
 
 use crate::shutdown::{Interrupted, Shutdown};
 use crate::timeout::with_database_timeout;
@@ -27,6 +28,15 @@ const OUTAGE_CODES: &[&str] = &[
     "57P",   // shutting down or starting up
     "58",    // I/O error
 ];
+
+/// The codes among those that a healthy server also gives for one statement. It then leaves the connection open.
+const STATEMENT_CODES: &[&str] = &[
+    "08P01", // a parameter was not bound
+    "53400", // the statement exceeded `temp_file_limit`
+];
+
+/// How sqlx refuses a statement with more than 65,535 parameters. The error has no code, but its text is a constant.
+const TOO_MANY_ARGUMENTS: &str = "too many arguments for query";
 
 /// Repeats `operation` until it succeeds. `service` names what it depends on, for the log.
 ///
@@ -138,12 +148,20 @@ fn is_outage(error: &sqlx::Error) -> bool {
         return matches!(error, Error::CommitUnknown { .. } | Error::NotMigrated { .. });
     }
     match error {
-        sqlx::Error::Io(_) | sqlx::Error::Tls(_) | sqlx::Error::Protocol(_) | sqlx::Error::PoolTimedOut => true,
-        sqlx::Error::Database(error) => {
-            error.code().is_some_and(|code| OUTAGE_CODES.iter().any(|prefix| code.starts_with(prefix)))
-        }
+        sqlx::Error::Io(_) | sqlx::Error::Tls(_) | sqlx::Error::PoolTimedOut => true,
+        // A server that is starting up gives this variant too, if its message is not UTF-8.
+        sqlx::Error::Protocol(text) => !text.contains(TOO_MANY_ARGUMENTS),
+        sqlx::Error::Database(error) => error.try_downcast_ref().is_some_and(has_outage_code),
         _ => false,
     }
+}
+
+fn has_outage_code(error: &PgDatabaseError) -> bool {
+    // PgBouncer reports an outage as a fatal `08P01`.
+    if error.severity() == PgSeverity::Error && STATEMENT_CODES.contains(&error.code()) {
+        return false;
+    }
+    OUTAGE_CODES.iter().any(|prefix| error.code().starts_with(prefix))
 }
 
 #[cfg(test)]

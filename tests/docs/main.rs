@@ -12,6 +12,7 @@ extern crate self as my_service;
 
 mod audit;
 mod changing;
+mod default_privileges;
 mod deferred;
 mod errors;
 mod fixture;

@@ -5,6 +5,7 @@
 mod add_sequence;
 mod finer_key;
 mod key_change;
+mod late_payments;
 mod missing_claims;
 mod missing_sender;
 mod numeric_column;

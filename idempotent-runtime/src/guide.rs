@@ -32,7 +32,7 @@
 //!
 //! | page | covers |
 //! |---|---|
-//! | [Changing a deployed handler](changing) | Which edits are safe, and how to make the others |
+//! | [Changing a deployed handler](changing) | Which edits are safe, and what to do about the others |
 //! | [Observability](observability) | Logs, traces and metrics |
 //! | [Operating](operating) | Database accounts, connection poolers, the runbook |
 //! | [Broken rules](broken_rules) | What may have committed after a handler ended its transaction |

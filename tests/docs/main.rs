@@ -14,6 +14,7 @@ mod audit;
 mod changing;
 mod default_privileges;
 mod deferred;
+mod early_return;
 mod errors;
 mod fixture;
 mod generated;

@@ -23,8 +23,9 @@ impl Claim {
     /// - It stores no replay value. A handler with `replay` answers a retry of the message with
     ///   [`Duplicate`](crate::Outcome::Duplicate), and has no response to return. To import saved responses, follow the
     ///   [guide](crate::guide::moving#saved-responses).
-    /// - It compares only the consumer, the sender and the key. If the claim has a fingerprint, a sequence,
-    ///   `occurred_at`, `wait` or `isolation`, it logs a warning, because it applies none of them.
+    /// - It compares only the consumer, the sender and the key. It stores a fingerprint, which later deliveries must match,
+    ///   but does not compare it with an existing claim's. It ignores a sequence, `occurred_at`, `wait` and `isolation`.
+    ///   If the claim has a fingerprint or one of those, it logs a warning.
     /// - It does not notice if the transaction ends before you commit.
     /// - On MySQL and MariaDB without a synced binary log, it can return `false` for a claim that is not yet on disk.
     ///

@@ -32,6 +32,9 @@ use super::encoding::{FilledTemplate, Part, to_hex};
 /// placeholder, as in `"{pair}"`, its text is escaped a second time, so the two are not interchangeable: `("a b", 1)`
 /// is stored as `a%20b:1` and as `a%2520b:1`.
 ///
+/// A tuple or [`Template`](crate::Template) inside a derived newtype or an `Option` is escaped a second time even if you
+/// pass it directly to a `Claim` method. So wrapping it can change stored keys and fingerprints.
+///
 /// Floats and timestamps do not implement this trait, because brokers and databases may change their precision between
 /// deliveries. If one really identifies the message, add a method that converts it to an integer.
 ///
@@ -60,7 +63,7 @@ use super::encoding::{FilledTemplate, Part, to_hex};
 /// assert_eq!(Kind::Canceled.key_part().as_deref(), Some("cancelled"));
 /// ```
 ///
-/// A derived newtype behaves like its field. With a manual implementation, a fingerprint covers only what
+/// In a template, a derived newtype behaves like its field. With a manual implementation, a fingerprint covers only what
 /// [`key_part`](Self::key_part) returns, so all values that return `None` are equal.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be part of a key",

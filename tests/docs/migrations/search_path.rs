@@ -114,3 +114,29 @@ async fn a_path_with_every_current_schema_keeps_the_claims_and_an_extensions_ope
     let unquoted = connect(&database, &schemas.join(",")).await;
     assert!(unquoted.execute("SELECT FROM processed_messages").await.is_err());
 }
+
+/// The row "Move to another schema or database", for a schema that is then first in the path.
+#[tokio::test]
+async fn a_move_keeps_the_services_rows_only_if_its_tables_and_migrations_move_too() {
+    for (moved, balance) in [(&[][..], 5), (&["wallets", "_sqlx_migrations"], 1010)] {
+        let database = Database::postgres().await;
+        let original = connect(&database, "public").await;
+        migrator(&[WALLETS]).run(&original).await.unwrap();
+        migrate(&original).await.unwrap();
+        original.execute("INSERT INTO wallets VALUES (1, 1000)").await.unwrap();
+        assert_eq!(credit(&original, "old").await, Outcome::Processed(1005));
+
+        migrate_in(&original, "billing").await.unwrap();
+        let copy = recipe("operating", "New tables hide the old ones", 2).replace("billing.credit", "wallets.credit");
+        original.execute(AssertSqlSafe(copy)).await.unwrap();
+        for table in moved {
+            original.execute(AssertSqlSafe(format!("ALTER TABLE {table} SET SCHEMA billing"))).await.unwrap();
+        }
+
+        let service = connect(&database, "billing,public").await;
+        migrator(&[WALLETS]).run(&service).await.unwrap();
+        migrate(&service).await.unwrap();
+        assert_eq!(credit(&service, "old").await, Outcome::Duplicate, "{moved:?}");
+        assert_eq!(credit(&service, "new").await, Outcome::Processed(balance), "{moved:?}");
+    }
+}

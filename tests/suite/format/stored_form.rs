@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use idempotent_runtime::{Claim, Error, Outcome, Template, Ties, deliver, idempotent};
+use idempotent_runtime::{Claim, Error, KeyPart, Outcome, Template, Ties, deliver, idempotent};
 use sqlx::{AssertSqlSafe, Transaction};
 
-use crate::Db;
 use crate::suite::harness::{World, claim, random};
+use crate::{Db, KEY};
 
 const OK: sqlx::Result<()> = Ok(());
 
@@ -152,4 +152,31 @@ fn only_a_missing_sender_has_a_stored_form() {
         let error = stored.unwrap_err();
         assert!(matches!(Error::find(&error), Some(Error::MissingKey { part, .. }) if part == name), "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_newtype_or_an_option_escapes_a_tuple_or_a_template_again() -> sqlx::Result<()> {
+    #[derive(KeyPart)]
+    struct Wrapped<T>(T);
+
+    let world = World::new().await;
+    let pair = ("a b", 1);
+    let template = Template::new("{name}:{number}", &[&pair.0, &pair.1])?;
+    for (id, part) in [("tuple", &pair as &dyn KeyPart), ("template", &template)] {
+        assert_eq!(Claim::new("tests", part)?.stored_key()?, "a%20b:1");
+        deliver(&world.pool, &claim(id).fingerprint(part), async |_| OK).await?;
+
+        for wrapped in [&Wrapped(part) as &dyn KeyPart, &Some(part)] {
+            assert_eq!(Claim::new("tests", wrapped)?.stored_key()?, "a%2520b:1");
+            let in_template = |value| Claim::new("tests", Template::new("{pair}", &[value])?);
+            assert_eq!(in_template(wrapped)?.stored_key()?, in_template(part)?.stored_key()?);
+
+            world.run("DELETE FROM processed_messages WHERE sender = 'wrapped'").await;
+            deliver(&world.pool, &claim(id).sender("wrapped").fingerprint(wrapped), async |_| OK).await?;
+            let fingerprints =
+                format!("SELECT count(DISTINCT fingerprint) FROM processed_messages WHERE {KEY} = '{id}'");
+            assert_eq!(world.number(&fingerprints).await, 2, "{id}");
+        }
+    }
+    Ok(())
 }

@@ -105,6 +105,18 @@ async fn each_ignored_option_is_named_and_has_no_effect() {
 }
 
 #[tokio::test]
+async fn later_deliveries_must_match_an_inserted_fingerprint() {
+    let world = World::new().await;
+    assert!(insert(&world, &claim("m").fingerprint(1)).await.unwrap());
+
+    let send =
+        async |content| deliver(&world.pool, &claim("m").fingerprint(content), async |tx| record(tx, "m").await).await;
+    assert_eq!(send(1).await.unwrap(), Outcome::Duplicate);
+    let error = send(2).await.unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+}
+
+#[tokio::test]
 async fn a_claim_without_its_key_or_sender_is_rejected() {
     let world = World::new().await;
     let keyless = Claim::in_sequence("tests", "order", 1).unwrap();

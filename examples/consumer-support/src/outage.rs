@@ -157,8 +157,9 @@ fn is_outage(error: &sqlx::Error) -> bool {
 }
 
 fn has_outage_code(error: &PgDatabaseError) -> bool {
-    // PgBouncer reports an outage as a fatal `08P01`.
-    if error.severity() == PgSeverity::Error && STATEMENT_CODES.contains(&error.code()) {
+    // PgBouncer reports an outage as `08P01` too. It names no routine, and before version 1.16 does not say `FATAL`.
+    let is_from_server = error.routine().is_some();
+    if is_from_server && error.severity() == PgSeverity::Error && STATEMENT_CODES.contains(&error.code()) {
         return false;
     }
     OUTAGE_CODES.iter().any(|prefix| error.code().starts_with(prefix))

@@ -218,9 +218,8 @@ async fn a_fatal_08p01_from_pgbouncer_uses_no_attempt() {
     }
 }
 
-/// Answers each login as a server that is starting up does in a French locale with Latin-1. Returns its port.
-async fn refuse_in_latin_1() -> u16 {
-    let fields = b"SFATAL\0VFATAL\0C57P03\0Mle syst\xE8me d\xE9marre\0\0";
+/// Starts a server that answers each login with an error that has these fields, and returns its port.
+async fn refuse_logins(fields: &[u8]) -> u16 {
     let length = u32::try_from(fields.len() + 4).unwrap().to_be_bytes();
     let reply = [b"E", &length[..], fields].concat();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -234,17 +233,26 @@ async fn refuse_in_latin_1() -> u16 {
     port
 }
 
-#[tokio::test]
-async fn a_refusal_that_is_not_utf_8_uses_no_attempt() {
+async fn check_waits_for_login(symptom: &str, fields: &[u8]) {
     for call in [Call::Single, Call::Batch] {
         let database = Database::postgres().await;
         let consumer = Consumer::new(&database).await;
         let options = (*consumer.pool.connect_options()).clone();
-        consumer.pool.set_connect_options(options.clone().port(refuse_in_latin_1().await));
+        consumer.pool.set_connect_options(options.clone().port(refuse_logins(fields).await));
 
-        let finish_startup = async || consumer.pool.set_connect_options(options.clone());
-        consumer.check_waits(call, "Protocol(", async |_| Ok(()), finish_startup).await;
+        let end_outage = async || consumer.pool.set_connect_options(options.clone());
+        consumer.check_waits(call, symptom, async |_| Ok(()), end_outage).await;
     }
+}
+
+#[tokio::test]
+async fn a_server_that_is_starting_up_in_latin_1_uses_no_attempt() {
+    check_waits_for_login("Protocol(", b"SFATAL\0VFATAL\0C57P03\0Mle syst\xE8me d\xE9marre\0\0").await;
+}
+
+#[tokio::test]
+async fn an_08p01_as_pgbouncer_sent_it_before_version_1_16_uses_no_attempt() {
+    check_waits_for_login("08P01", b"SERROR\0C08P01\0Mno more connections allowed (max_client_conn)\0\0").await;
 }
 
 /// The examples' README says that these block the consumer.

@@ -1,7 +1,7 @@
 //! Kills a PostgreSQL primary under load and promotes its standby, 50 times with synchronous replication and 50 times
 //! without. Prints what was lost, and fails if a guarantee was violated.
 //!
-//! `cargo run -p tests --example failover [SEED]`
+//! `cargo test -p tests --bench failover [SEED]`
 //!
 //! The seed determines when the primary is killed. In half of the failovers, the standby is disconnected up to 50 ms
 //! earlier to simulate replication lag. The servers run without fsync, which does not affect the result: a killed

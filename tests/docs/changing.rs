@@ -253,11 +253,11 @@ async fn a_prefix_keeps_a_replaced_parameter_from_rejecting_retries() {
     by_body(&db.app, "k", "amount=500").await.unwrap();
 
     // Each of the other handlers stands for the next version of the first.
-    db.execute("UPDATE processed_messages SET consumer = 'tests.by_amount'").await;
+    db.execute("UPDATE processed_messages SET consumer = 'tests-docs.by_amount'").await;
     let error = by_amount(&db.app, "k", 500).await.unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
 
-    db.execute("UPDATE processed_messages SET consumer = 'tests.by_prefixed_amount'").await;
+    db.execute("UPDATE processed_messages SET consumer = 'tests-docs.by_prefixed_amount'").await;
     assert_eq!(by_prefixed_amount(&db.app, "k", 500).await.unwrap(), Outcome::Duplicate);
 }
 

@@ -10,7 +10,7 @@ use url::Url;
 use crate::markdown::code_blocks;
 
 pub(crate) fn repository() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap()
 }
 
 pub(crate) fn find_files(directory: &Path, extension: &str) -> Vec<PathBuf> {

@@ -73,7 +73,7 @@ async fn the_endpoint_answers_as_the_table_says() {
     assert_eq!(post(Some("new"), "{").await.0, 400);
 
     let mut first = db.app.begin().await.unwrap();
-    Claim::new("tests.create_payment", "running").unwrap().sender(1).insert(&mut first).await.unwrap();
+    Claim::new("tests-docs.create_payment", "running").unwrap().sender(1).insert(&mut first).await.unwrap();
     assert_eq!(post(Some("running"), BODY).await.0, 409);
     first.rollback().await.unwrap();
 

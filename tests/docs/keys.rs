@@ -89,7 +89,7 @@ async fn a_blank_default_fails_and_a_fixed_name_replaces_it_without_repeating_a_
     assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
 
     // The second handler stands for the next version of the first.
-    db.execute("UPDATE processed_messages_positions SET consumer = 'tests.with_fixed_name'").await;
+    db.execute("UPDATE processed_messages_positions SET consumer = 'tests-docs.with_fixed_name'").await;
     for (entry, expected) in [(&occurrence, "stale"), (&series, "processed"), (&series, "stale")] {
         assert_eq!(with_fixed_name(&db.app, entry, 1).await.unwrap().as_str(), expected);
     }

@@ -1,6 +1,6 @@
 //! Tests of the manual. Code and SQL are taken from the pages themselves.
 
-/// Includes the Rust blocks of a guide page, as written by `extract.rs`.
+/// Includes the Rust blocks of a guide page, as written by `build.rs`.
 macro_rules! include_page {
     ($page:literal) => {
         include!(concat!(env!("OUT_DIR"), "/", $page, ".rs"));

@@ -131,7 +131,7 @@ async fn a_rerun_sends_the_key_of_the_first_run() {
     charge_order(&db.app, "evt_123", &api).await.unwrap();
 
     let [_, delete_claim] = crate::runbook::rerun::statements();
-    db.execute(&delete_claim.replace("billing.grant_credit", "tests.charge_order").replace("stripe", "")).await;
+    db.execute(&delete_claim.replace("billing.grant_credit", "tests-docs.charge_order").replace("stripe", "")).await;
     assert!(charge_order(&db.app, "evt_123", &api).await.unwrap().is_processed());
     assert_eq!(api.charges(), ["evt_123"]);
 }

@@ -83,7 +83,7 @@ mod after {
 }
 
 fn claim(id: &str) -> sqlx::Result<Claim> {
-    Ok(Claim::new("tests.move_money", id)?.retention(Duration::from_hours(36_500 * 24)))
+    Ok(Claim::new("tests-docs.move_money", id)?.retention(Duration::from_hours(36_500 * 24)))
 }
 
 /// Step 2 of the switch.

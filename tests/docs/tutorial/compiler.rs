@@ -27,7 +27,7 @@ impl Compiler {
             }
         }
         let output = run(cargo.current_dir(repository()));
-        let line = output.lines().find(|line| line.contains("--crate-name servers ")).expect(&output);
+        let line = output.lines().find(|line| line.contains("--crate-name tests_docs ")).expect(&output);
         // Splitting at each option keeps paths with spaces whole.
         Self { arguments: line.split(" -").map(|argument| format!("-{argument}")).collect() }
     }

@@ -107,7 +107,7 @@ async fn deployed_service() -> (Fixture, PaymentApi) {
 /// The claim of `charge_order` with its new key. The attribute cannot make it, because the old version has the name.
 fn new_claim(order: &str, refusals: i32) -> Claim {
     let key = Template::new("{order}:{refusals}", &[&order, &refusals]).unwrap();
-    Claim::new("tests.charge_order", key).unwrap().retention(Duration::from_hours(36_500 * 24))
+    Claim::new("tests-docs.charge_order", key).unwrap().retention(Duration::from_hours(36_500 * 24))
 }
 
 /// Redelivers each old message and sends a try with each order's count, four times each and all at once.
@@ -135,14 +135,14 @@ async fn the_steps_for_a_wrong_key_take_a_deployed_handler_to_the_new_key() {
 
     // Step 2 settles the failed messages, by the answers that the other service has on record.
     for order in ["unanswered", "unanswered refusal"] {
-        let key = Claim::new("tests.charge_order", order).unwrap().idempotency_key("charge");
+        let key = Claim::new("tests-docs.charge_order", order).unwrap().idempotency_key("charge");
         let answer = api.by_key.lock().unwrap()[&key].answer.clone();
         db.execute(&format!("UPDATE orders SET charge = '{answer}' WHERE id = '{order}'")).await;
     }
     db.execute(&format!("UPDATE orders SET refusals = 1, charge = NULL WHERE charge = '{DECLINED}'")).await;
 
     // Steps 3 and 4.
-    db.execute(&recipe("changing", "Correct a wrong key", 2).replace("shop.fulfil", "tests.charge_order")).await;
+    db.execute(&recipe("changing", "Correct a wrong key", 2).replace("shop.fulfil", "tests-docs.charge_order")).await;
     let select = sqlx::query_scalar("SELECT id FROM orders WHERE charge IS NOT NULL OR refusals = 1");
     let answered: Vec<String> = select.fetch_all(&db.app).await.unwrap();
     for order in answered {

@@ -64,22 +64,22 @@ fn library_text(line: &str) -> Option<Vec<&str>> {
 
 #[test]
 fn the_compilers_wording_may_change() {
-    let snapshot = include_str!("compile_fail/sequence_number_string.stderr");
+    let snapshot = include_str!("../sequence_number_string.stderr");
     let output = snapshot.replace("std::string::String", "String").replace("required by a bound", "needed");
     assert_ne!(output, snapshot);
     assert_eq!(missing(snapshot, &output), [""; 0]);
-    assert_eq!(missing(include_str!("compile_fail/not_send.stderr"), "error: other words"), [""; 0]);
+    assert_eq!(missing(include_str!("../not_send.stderr"), "error: other words"), [""; 0]);
 }
 
 #[test]
 fn each_kind_of_the_librarys_messages_is_required() {
     for (snapshot, text) in [
-        (include_str!("compile_fail/unknown_parameter.stderr"), "expected `event`"),
-        (include_str!("compile_fail/float_in_key.stderr"), "cannot be part of a key"),
-        (include_str!("compile_fail/float_in_key.stderr"), "their precision can change"),
-        (include_str!("compile_fail/warning_pool.stderr"), "this query runs on a pool"),
-        (include_str!("compile_fail/unknown_field.stderr"), "ForAnEnumCallAMethodInstead"),
-        (include_str!("compile_fail/field_through_option.stderr"), "this passes through"),
+        (include_str!("../unknown_parameter.stderr"), "expected `event`"),
+        (include_str!("../float_in_key.stderr"), "cannot be part of a key"),
+        (include_str!("../float_in_key.stderr"), "their precision can change"),
+        (include_str!("../warning_pool.stderr"), "this query runs on a pool"),
+        (include_str!("../unknown_field.stderr"), "ForAnEnumCallAMethodInstead"),
+        (include_str!("../field_through_option.stderr"), "this passes through"),
     ] {
         let lines = missing(snapshot, &snapshot.replace(text, "other words"));
         assert!(matches!(*lines, [line] if line.contains(text)), "{text}: {lines:?}");

@@ -6,10 +6,20 @@ use std::path::PathBuf;
 use std::{env, fs, io};
 
 mod markdown;
+#[path = "../build.rs"]
+mod snapshot_rust;
 
-const GUIDE: &str = "../idempotent-runtime/src/guide";
+const GUIDE: &str = "../../idempotent-runtime/src/guide";
 
-pub(crate) fn write_code_blocks() -> io::Result<()> {
+fn main() -> io::Result<()> {
+    // The tutorial's test runs cargo, which reuses this build only if it has the same wrapper.
+    println!("cargo::rustc-env=WORKSPACE_WRAPPER={}", env::var("RUSTC_WORKSPACE_WRAPPER").unwrap_or_default());
+
+    snapshot_rust::main()?;
+    write_code_blocks()
+}
+
+fn write_code_blocks() -> io::Result<()> {
     println!("cargo::rerun-if-changed={GUIDE}");
     let output = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     for entry in fs::read_dir(GUIDE)? {

@@ -5,7 +5,7 @@
 mod library_messages;
 
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::{env, fs};
 
 /// The package's own folder.
@@ -18,7 +18,7 @@ fn compile_fail() {
     } else if env::var_os("UPDATE_SNAPSHOTS").is_some() {
         write_errors(Path::new(FIXTURES));
     } else if cfg!(snapshot_rust) {
-        run(&mut trybuild_command(Path::new(FIXTURES)));
+        run(trybuild_command(Path::new(FIXTURES)).stderr(Stdio::inherit()));
     } else {
         compare_only_the_librarys_messages();
     }
@@ -30,6 +30,7 @@ fn compile_fail() {
 fn trybuild_command(folder: &Path) -> Command {
     let mut child = Command::new(env::current_exe().unwrap());
     child.args(["--exact", "compile_fail"]).env("FIXTURES_IN", folder);
+    child.args(env::args().filter(|argument| argument.starts_with("trybuild=")));
     // This reuses the workspace's procedural macros and build scripts.
     child.env("CARGO_BUILD_BUILD_DIR", Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap());
     // The fixtures are never linked, so SQLite need not be compiled, or even be found.
@@ -44,7 +45,8 @@ fn write_errors(folder: &Path) {
 
 fn run(command: &mut Command) {
     let output = command.output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let [errors, summary] = [&output.stderr, &output.stdout].map(|text| String::from_utf8_lossy(text));
+    assert!(output.status.success(), "{errors}{summary}");
 }
 
 fn compare_only_the_librarys_messages() {

@@ -77,7 +77,7 @@ async fn a_payment_of_the_http_pages_handler_is_replayed_after_step_1() {
     let db = Fixture::new().await;
     let id = crate::http::pay(&db.app, "k", BODY).await.value();
     // The handler's default name has this package in place of `api`.
-    db.execute("UPDATE processed_messages SET consumer = replace(consumer, 'tests.', 'api.')").await;
+    db.execute("UPDATE processed_messages SET consumer = replace(consumer, 'tests-docs.', 'api.')").await;
 
     assert_eq!(pay_by_new_key(&db.app, 1, "new", "k", BODY).await.unwrap(), Outcome::Processed(id));
     assert_eq!(db.count("payments").await, 1);

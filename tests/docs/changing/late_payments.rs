@@ -193,6 +193,19 @@ async fn after_step_3_the_old_version_repeats_a_settled_payment() {
 }
 
 #[tokio::test]
+async fn an_imported_payment_is_skipped_only_for_the_retention() {
+    // The import's retention is 30 days.
+    for (days, effects) in [(29, (1, 1)), (31, (2, 2))] {
+        let shop = Shop::with_history().await;
+        shop.take_steps(None).await;
+
+        shop.db.purge_after_days(days).await;
+        shop.send(new_handler, &[BOOKED]).await;
+        assert_eq!(shop.effects(BOOKED).await, effects, "{days}");
+    }
+}
+
+#[tokio::test]
 async fn with_consecutive_from_the_updates_stall_without_the_payments() {
     let db = Fixture::new().await;
     assert_eq!(run(&db.app, old_handler(1).consecutive_from(1)).await.unwrap(), PROCESSED);

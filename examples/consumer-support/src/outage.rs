@@ -29,7 +29,7 @@ const OUTAGE_CODES: &[&str] = &[
     "58",    // I/O error
 ];
 
-/// The codes among those that a healthy server also gives for one statement. It then leaves the connection open.
+/// Codes that match `OUTAGE_CODES`, but that a healthy server also gives for one statement, leaving the connection open.
 const STATEMENT_CODES: &[&str] = &[
     "08P01", // a parameter was not bound
     "53400", // the statement exceeded `temp_file_limit`

@@ -255,6 +255,11 @@ async fn an_08p01_as_pgbouncer_sent_it_before_version_1_16_uses_no_attempt() {
     check_waits_for_login("08P01", b"SERROR\0C08P01\0Mno more connections allowed (max_client_conn)\0\0").await;
 }
 
+#[tokio::test]
+async fn a_fatal_08p01_from_the_server_uses_no_attempt() {
+    check_waits_for_login("08P01", b"SFATAL\0VFATAL\0C08P01\0Mbad startup packet\0RProcessStartupPacket\0\0").await;
+}
+
 /// The examples' README says that these block the consumer.
 #[tokio::test]
 async fn a_bodys_io_error_and_exhausted_memory_are_taken_for_outages() {

@@ -47,6 +47,7 @@ fn run(command: &mut Command) {
     let output = command.output().unwrap();
     let [errors, summary] = [&output.stderr, &output.stdout].map(|text| String::from_utf8_lossy(text));
     assert!(output.status.success(), "{errors}{summary}");
+    assert!(summary.contains(" 1 passed;"), "the child process ran no test: {summary}");
 }
 
 fn compare_only_the_librarys_messages() {

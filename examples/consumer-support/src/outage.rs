@@ -162,6 +162,10 @@ fn has_outage_code(error: &PgDatabaseError) -> bool {
     if is_from_server && error.severity() == PgSeverity::Error && STATEMENT_CODES.contains(&error.code()) {
         return false;
     }
+    // Pgpool-II and Supavisor report an outage with the code that the server uses for an internal error.
+    if !is_from_server && error.severity() == PgSeverity::Fatal && error.code() == "XX000" {
+        return true;
+    }
     OUTAGE_CODES.iter().any(|prefix| error.code().starts_with(prefix))
 }
 

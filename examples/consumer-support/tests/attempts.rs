@@ -260,6 +260,36 @@ async fn a_fatal_08p01_from_the_server_uses_no_attempt() {
     check_waits_for_login("08P01", b"SFATAL\0VFATAL\0C08P01\0Mbad startup packet\0RProcessStartupPacket\0\0").await;
 }
 
+#[tokio::test]
+async fn a_poolers_fatal_xx000_uses_no_attempt() {
+    check_waits_for_login("XX000", b"SFATAL\0CXX000\0Mfailed to create a backend connection\0\0").await;
+}
+
+#[tokio::test]
+async fn an_xx000_from_a_statement_uses_an_attempt() {
+    check_is_own_result("XX000", async |tx| tx.execute("DO 'BEGIN RAISE internal_error; END'").await.map(drop)).await;
+}
+
+#[tokio::test]
+async fn a_refusal_that_differs_from_a_poolers_in_routine_severity_or_code_uses_an_attempt() {
+    for (code, fields) in [
+        ("XX000", "SFATAL\0VFATAL\0CXX000\0Mcache lookup failed\0RCheckMyDatabase\0\0"),
+        ("XX000", "SERROR\0CXX000\0Mrefused\0\0"),
+        ("XX001", "SFATAL\0CXX001\0Mrefused\0\0"),
+    ] {
+        let port = refuse_logins(fields.as_bytes()).await;
+        let pool = PgPool::connect_lazy(&format!("postgres://app@127.0.0.1:{port}/app?sslmode=disable")).unwrap();
+        let claim = Claim::new("attempts", 1).unwrap();
+        let was_called = Cell::new(false);
+        let handler = || async {
+            assert!(!was_called.replace(true), "{fields:?} was taken for an outage");
+            deliver(&pool, &claim, async |_| Ok(())).await
+        };
+        let error = outage::retry_message(&Shutdown::new(), handler).await.unwrap().unwrap_err();
+        assert_eq!(error.as_database_error().unwrap().code().unwrap(), code);
+    }
+}
+
 /// The examples' README says that these block the consumer.
 #[tokio::test]
 async fn a_bodys_io_error_and_exhausted_memory_are_taken_for_outages() {

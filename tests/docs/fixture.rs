@@ -59,8 +59,13 @@ pub(crate) fn grants() -> String {
 
 /// Replaces the account in `url` with `app`, which has the same password.
 pub(crate) fn app_url(url: &str) -> String {
+    url_as("app", url)
+}
+
+/// Replaces the account in `url` with one that has the same password.
+pub(crate) fn url_as(account: &str, url: &str) -> String {
     let mut url = Url::parse(url).unwrap();
-    url.set_username("app").unwrap();
+    url.set_username(account).unwrap();
     url.into()
 }
 

@@ -31,6 +31,7 @@ mod moving;
 mod nested;
 mod observability;
 mod offset_keys;
+mod partition_access;
 mod pgbouncer;
 mod readme;
 mod recipes;

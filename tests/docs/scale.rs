@@ -6,7 +6,7 @@ use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 
 use crate::fixture::Fixture;
 
-const PARTITION: &str = include_str!("../../docs/partition.sql");
+pub(crate) const PARTITION: &str = include_str!("../../docs/partition.sql");
 
 async fn deliver(pool: &PgPool, id: i64) -> Outcome<i64> {
     let claim = Claim::new("partitions", id).unwrap();
@@ -19,7 +19,7 @@ async fn migrated(database: &servers::Database) -> PgPool {
     pool
 }
 
-async fn texts(pool: &PgPool, sql: &'static str) -> Vec<String> {
+pub(crate) async fn texts(pool: &PgPool, sql: &'static str) -> Vec<String> {
     sqlx::query_scalar(sql).fetch_all(pool).await.unwrap()
 }
 

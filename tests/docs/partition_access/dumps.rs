@@ -1,0 +1,69 @@
+//! Dumps and restores.
+
+use std::process::Command;
+use std::rc::Rc;
+
+use super::{OPEN_BY_DEFAULT, Site};
+use crate::fixture::{code_spans, page, section};
+
+/// Returns a dump of the payments and of the tables that match `pattern`, or the errors of `pg_dump`.
+fn dump(site: &Site, account: &str, pattern: &str) -> Result<String, String> {
+    let output = Command::new("pg_dump").args(["-t", "payments", "-t", pattern, &site.url(account)]).output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+}
+
+fn pages_pattern() -> String {
+    let page = page("scale");
+    let pattern = code_spans(section(&page, "Partitions")).find_map(|code| code.strip_prefix("-t "));
+    pattern.unwrap().trim_matches('\'').to_owned()
+}
+
+/// Restores a dump into a new database that has default privileges.
+async fn restore(site: &Site, dump: &str) -> Site {
+    let copy = Site::without_tables(Rc::clone(&site.server), OPEN_BY_DEFAULT).await;
+    copy.run("owner", dump);
+    copy
+}
+
+#[tokio::test]
+async fn a_dump_has_the_claims_only_if_it_matches_the_partitions() {
+    let site = Site::new("ALTER DEFAULT PRIVILEGES FOR ROLE owner GRANT SELECT ON TABLES TO backup").await;
+    site.partition("owner");
+
+    let copy = restore(&site, &dump(&site, "backup", "processed_messages").unwrap()).await;
+    assert_eq!(copy.count("owner", "processed_messages").await, 0);
+
+    let copy = restore(&site, &dump(&site, "backup", &pages_pattern()).unwrap()).await;
+    copy.assert_serves("app").await;
+}
+
+#[tokio::test]
+async fn an_account_with_explicit_grants_needs_select_on_the_partitions() {
+    let grant = "GRANT SELECT ON ALL TABLES IN SCHEMA public TO backup";
+    let site = Site::new("").await;
+    site.run("owner", grant);
+    site.partition("owner");
+    assert!(dump(&site, "backup", &pages_pattern()).unwrap_err().contains("permission denied"));
+
+    site.run("owner", grant);
+    let copy = restore(&site, &dump(&site, "backup", &pages_pattern()).unwrap()).await;
+    copy.assert_serves("app").await;
+}
+
+#[tokio::test]
+async fn a_restore_opens_the_tables_until_the_revoke_is_repeated() {
+    for (is_partitioned, tables) in [(false, 2), (true, 18)] {
+        let site = Site::new(OPEN_BY_DEFAULT).await;
+        if is_partitioned {
+            site.partition("owner");
+        }
+        site.revoke();
+
+        let copy = restore(&site, &dump(&site, "owner", &pages_pattern()).unwrap()).await;
+        assert_eq!(copy.tables_open_to("anon").await, tables);
+        copy.revoke();
+        assert_eq!(copy.tables_open_to("anon").await, 0);
+        copy.assert_serves("app").await;
+    }
+}

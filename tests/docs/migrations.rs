@@ -1,6 +1,7 @@
 //! The advice on the library's tables leaves the service's own tables, queries and migrations working.
 
 mod same_name;
+mod schema_move;
 mod search_path;
 
 use sqlx::SqlStr;

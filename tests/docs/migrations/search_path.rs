@@ -8,7 +8,7 @@ use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 use super::migrator;
 use crate::fixture::recipe;
 
-const WALLETS: &str = "CREATE TABLE wallets (id bigint PRIMARY KEY, cents bigint NOT NULL)";
+pub(super) const WALLETS: &str = "CREATE TABLE wallets (id bigint PRIMARY KEY, cents bigint NOT NULL)";
 
 async fn connect(database: &Database, path: &str) -> PgPool {
     let options: PgConnectOptions = database.direct_url().parse().unwrap();
@@ -16,7 +16,7 @@ async fn connect(database: &Database, path: &str) -> PgPool {
 }
 
 /// Credits 5 cents, and returns the balance.
-async fn credit(pool: &PgPool, id: &str) -> Outcome<i64> {
+pub(super) async fn credit(pool: &PgPool, id: &str) -> Outcome<i64> {
     let upsert = "INSERT INTO wallets VALUES (1, 5) ON CONFLICT (id) DO UPDATE SET cents = wallets.cents + 5";
     let body = async |tx: &mut sqlx::PgTransaction<'_>| {
         tx.execute(upsert).await?;
@@ -115,7 +115,7 @@ async fn a_path_with_every_current_schema_keeps_the_claims_and_an_extensions_ope
     assert!(unquoted.execute("SELECT FROM processed_messages").await.is_err());
 }
 
-/// The row "Move to another schema or database", for a schema that is then first in the path.
+/// Step 4 of "Move a tenant to its own schema".
 #[tokio::test]
 async fn a_move_keeps_the_services_rows_only_if_its_tables_and_migrations_move_too() {
     for (moved, balance) in [(&[][..], 5), (&["wallets", "_sqlx_migrations"], 1010)] {

@@ -152,6 +152,38 @@ async fn a_large_answer_in_a_table_is_made_once_and_its_id_is_replayed() {
 }
 
 #[tokio::test]
+async fn a_value_that_leaves_out_an_empty_list_fails_until_the_field_has_a_default() {
+    #[derive(Debug, Default, serde::Serialize, serde::Deserialize)]
+    struct WithoutDefault {
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        notes: Vec<String>,
+    }
+
+    #[derive(Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
+    struct WithDefault {
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        notes: Vec<String>,
+    }
+
+    async fn book<T: Default>(tx: &mut PgTransaction<'_>) -> sqlx::Result<T> {
+        sqlx::query("INSERT INTO payments (cents) VALUES (500)").execute(&mut **tx).await?;
+        Ok(T::default())
+    }
+
+    let db = Fixture::new().await;
+    let claim = Claim::new("api.receipt", "key").unwrap();
+    for result in join_all((0..8).map(|_| replay(&db.app, &claim, book::<WithoutDefault>))).await {
+        assert!(matches!(result, Err(sqlx::Error::Encode(_))), "{result:?}");
+    }
+    assert_eq!(db.count("payments").await, 0);
+
+    for expected in [Outcome::Processed(WithDefault::default()), Outcome::Replayed(WithDefault::default())] {
+        assert_eq!(replay(&db.app, &claim, book::<WithDefault>).await.unwrap(), expected);
+    }
+    assert_eq!(db.count("payments").await, 1);
+}
+
+#[tokio::test]
 async fn only_a_request_without_a_key_runs_again() {
     let db = Fixture::new().await;
     let request = async |key| on_request(&db.app, 1, key, br#"{"cents": 500}"#).await;

@@ -22,6 +22,7 @@ mod generated;
 mod handlers;
 mod http;
 mod hung_handler;
+mod isolation;
 mod keys;
 mod links;
 mod locks;

@@ -114,7 +114,7 @@ impl Shop {
         shop
     }
 
-    /// Steps 3 to 5. The sender then repeats every payment.
+    /// Steps 3, 4 and 6. The sender then repeats every payment.
     async fn take_steps(&self, mistake: Option<Mistake>) {
         if mistake == Some(Mistake::RunWaitingPayment) {
             self.send(new_handler, &[WAITING]).await;
@@ -202,6 +202,43 @@ async fn an_imported_payment_is_skipped_only_for_the_retention() {
         shop.db.purge_after_days(days).await;
         shop.send(new_handler, &[BOOKED]).await;
         assert_eq!(shop.effects(BOOKED).await, effects, "{days}");
+    }
+}
+
+/// Step 5. Payment 11 has overtaken update 10, which is the order's newest.
+#[tokio::test]
+async fn an_overtaken_update_stays_skipped_and_its_repair_is_safe_only_while_the_consumer_is_stopped() {
+    for (is_stopped, final_status) in [(true, "delivered"), (false, "shipped")] {
+        let shop = Shop { db: Fixture::new().await, charges: RefCell::default() };
+        let set_status = |status: &'static str| sqlx::query("UPDATE orders SET status = $1").bind(status);
+        let has_status = async |status| shop.db.count(&format!("orders WHERE status = '{status}'")).await == 1;
+        let update = async |number, status| {
+            let claim = old_handler(number);
+            let body = async |tx: &mut PgTransaction<'_>| set_status(status).execute(&mut **tx).await.map(drop);
+            try_join_all((0..COPIES).map(|_| deliver(&shop.db.app, &claim, body))).await.unwrap()
+        };
+        shop.db.execute("INSERT INTO orders (id) VALUES ('order-7')").await;
+        update(5, "packed").await;
+        shop.send(old_handler, &[WAITING]).await;
+        shop.db.execute("INSERT INTO processed_orders SELECT cents FROM payments").await;
+        imports::ids(&shop.db.app).await;
+
+        let repair = async || set_status("shipped").execute(&shop.db.app).await.unwrap();
+        if is_stopped {
+            repair().await;
+        }
+        assert_eq!(update(10, "shipped").await, [Outcome::Stale; COPIES]);
+        assert_eq!(update(5, "packed").await, [Outcome::Stale; COPIES]);
+        assert_eq!(has_status("shipped").await, is_stopped);
+
+        // A running consumer can apply this between the repair's read of the sender's data and its write.
+        update(12, "delivered").await;
+        if !is_stopped {
+            repair().await;
+        }
+        assert!(has_status(final_status).await, "{final_status}");
+        shop.send(new_handler, &[WAITING]).await;
+        assert_eq!(shop.effects(WAITING).await, (1, 1));
     }
 }
 

@@ -14,11 +14,13 @@ use crate::scale::PARTITION;
 
 const NEW_PATH: &str = "billing,public";
 const PUBLISH: &str = "ALTER PUBLICATION service ADD TABLE processed_messages, processed_messages_positions";
+const GRANT_TO_REPLICA: &str =
+    "GRANT USAGE ON SCHEMA billing TO replica; GRANT SELECT ON ALL TABLES IN SCHEMA billing TO replica";
 
 async fn server_with_accounts() -> Server {
     let server = Server::own_postgres_with(Subscription::SERVER_OPTIONS).await;
     let password = password(server.url());
-    let roles = ["migrations", "dba IN ROLE migrations", "app", "anon", "authenticated"];
+    let roles = ["migrations", "dba IN ROLE migrations", "app", "replica REPLICATION", "anon", "authenticated"];
     let roles = roles.map(|role| format!("CREATE USER {role} PASSWORD '{password}';"));
     assert_eq!(psql(server.url(), &roles.concat()), "");
     server
@@ -91,6 +93,14 @@ impl Service {
         Ok(pool)
     }
 
+    /// Subscribes with a login that is not a superuser.
+    async fn subscribe_to(&self, primary: &Self) -> Subscription {
+        let subscription = Subscription::create(&primary.database, "service", &self.database).await;
+        let url = url_as("replica", primary.database.url());
+        self.run("postgres", &format!("ALTER SUBSCRIPTION service CONNECTION '{url}'"));
+        subscription
+    }
+
     async fn refresh_subscription(&self) {
         self.run("postgres", "ALTER SUBSCRIPTION service REFRESH PUBLICATION");
         let is_copied = async || self.count("pg_subscription_rel WHERE srsubstate NOT IN ('s', 'r')").await == 0;
@@ -110,7 +120,7 @@ async fn a_whole_service_keeps_its_claims_rows_and_subscriber_over_two_starts() 
     const PARTITIONS: &str = "pg_partition_tree('processed_messages') WHERE level = 1";
     let server = server_with_accounts().await;
     let (primary, copy) = (Service::new(&server).await, Service::new(&server).await);
-    let subscription = Subscription::create(&primary.database, "service", &copy.database).await;
+    let subscription = copy.subscribe_to(&primary).await;
     assert_eq!(send(&primary.pool("app", "public"), "old").await, [Outcome::Processed(5)]);
 
     primary.create_tables().await;
@@ -118,6 +128,7 @@ async fn a_whole_service_keeps_its_claims_rows_and_subscriber_over_two_starts() 
     primary.publish_partition_and_revoke();
     primary.copy_claims();
     primary.move_own_tables("USAGE, CREATE");
+    primary.run("dba", GRANT_TO_REPLICA);
     copy.create_tables().await;
     copy.publish_partition_and_revoke();
     subscription.catch_up().await;
@@ -145,7 +156,7 @@ async fn a_subscriber_gets_a_tenants_claims_only_if_they_are_published_and_it_is
     for (is_published, is_refreshed, claims) in [(false, true, 0), (true, false, 0), (true, true, 2)] {
         let server = server_with_accounts().await;
         let (primary, copy) = (Service::new(&server).await, Service::new(&server).await);
-        let subscription = Subscription::create(&primary.database, "service", &copy.database).await;
+        let subscription = copy.subscribe_to(&primary).await;
         send(&primary.pool("app", "public"), "old").await;
 
         primary.create_tables().await;
@@ -153,6 +164,7 @@ async fn a_subscriber_gets_a_tenants_claims_only_if_they_are_published_and_it_is
             primary.run("dba", PUBLISH);
         }
         primary.copy_claims();
+        primary.run("dba", GRANT_TO_REPLICA);
         copy.create_tables().await;
         subscription.catch_up().await;
         if is_refreshed {
@@ -163,6 +175,32 @@ async fn a_subscriber_gets_a_tenants_claims_only_if_they_are_published_and_it_is
         subscription.catch_up().await;
         assert_eq!(copy.count("wallets WHERE cents = 10").await, 1);
         assert_eq!(copy.count("processed_messages").await, claims, "{is_published}, {is_refreshed}");
+    }
+}
+
+#[tokio::test]
+async fn a_publication_of_the_old_schema_sends_the_moved_effects_only_if_it_gets_the_new_schema() {
+    for (publish, balance) in [(PUBLISH, 5), ("ALTER PUBLICATION service ADD TABLES IN SCHEMA billing", 10)] {
+        let server = server_with_accounts().await;
+        let (primary, copy) = (Service::new(&server).await, Service::new(&server).await);
+        primary.run("postgres", "ALTER PUBLICATION service SET TABLES IN SCHEMA public");
+        let subscription = copy.subscribe_to(&primary).await;
+        send(&primary.pool("app", "public"), "old").await;
+
+        primary.create_tables().await;
+        primary.run("postgres", publish);
+        primary.copy_claims();
+        primary.move_own_tables("USAGE, CREATE");
+        primary.run("dba", GRANT_TO_REPLICA);
+        copy.create_tables().await;
+        subscription.catch_up().await;
+        copy.move_own_tables("USAGE, CREATE");
+        copy.refresh_subscription().await;
+        send(&primary.start(NEW_PATH).await.unwrap(), "new").await;
+
+        subscription.catch_up().await;
+        assert_eq!(copy.count("processed_messages").await, 2, "{publish}");
+        assert_eq!(copy.count(&format!("wallets WHERE cents = {balance}")).await, 1, "{publish}");
     }
 }
 

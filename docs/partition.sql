@@ -7,6 +7,8 @@ DO $$
 DECLARE
     old_table pg_class;
     new_table regclass;
+    one_grant text;
+    own_grants text := '';
     acl record;
     pol record;
     pub record;
@@ -94,9 +96,15 @@ BEGIN
         UNION ALL
         SELECT quote_ident(attname), (aclexplode(attacl)).* FROM pg_attribute WHERE attrelid = old_table.oid AND NOT attisdropped
     LOOP
-        EXECUTE format('GRANT %s %s ON processed_messages TO %s %s', acl.privilege_type, '(' || acl.column_name || ')',
+        one_grant := format('GRANT %s %s ON processed_messages TO %s %s;', acl.privilege_type, '(' || acl.column_name || ')',
             CASE acl.grantee WHEN 0 THEN 'PUBLIC' ELSE acl.grantee::regrole::text END,
             CASE WHEN acl.is_grantable THEN 'WITH GRANT OPTION' END);
+        IF pg_get_userbyid(acl.grantee) = current_user THEN
+            -- These wait for the change of owner, which would take them from this role.
+            own_grants := own_grants || one_grant;
+        ELSE
+            EXECUTE one_grant;
+        END IF;
     END LOOP;
     --
     -- 7. Copy row-level security, the policies and the owner, also to the partitions, which can be queried directly.
@@ -118,6 +126,7 @@ BEGIN
         -- The owner changes last, so that parts 5 and 6 act as the owner. A REVOKE removes only what its own role granted.
         EXECUTE format('ALTER TABLE %s OWNER TO %s', new_table, old_table.relowner::regrole);
     END LOOP;
+    EXECUTE own_grants;
     --
     -- 8. Drop the old table, which frees the names of its indexes, and index the new one.
     --

@@ -49,6 +49,16 @@ async fn the_owner_and_its_rights_stay_whoever_runs_the_script() {
 }
 
 #[tokio::test]
+async fn an_account_that_borrows_the_owners_role_for_the_script_keeps_its_own_grants() {
+    let site = Site::new("GRANT owner TO app").await;
+    site.partition("app");
+    site.run(SUPERUSER, "REVOKE owner FROM app");
+
+    site.assert_serves("app").await;
+    assert_eq!(site.tables_open_to("app").await, 2);
+}
+
+#[tokio::test]
 async fn a_default_privilege_stays_only_as_far_as_its_role_had_the_right() {
     let setup = r#"
         CREATE ROLE "All ""readers""" ROLE backup;

@@ -37,6 +37,8 @@ struct State {
     cut: Option<Cut>,
     /// How many more requests with the cut's text pass before it happens.
     matches_to_skip: usize,
+    /// What the client gets in place of the reply that a cut loses.
+    reply_at_cut: Vec<u8>,
     round_trips: usize,
     is_offline: bool,
     /// The address of the server that has replaced the first.
@@ -92,6 +94,11 @@ impl Proxy {
         let mut state = lock(&self.state);
         state.cut = Some(cut);
         state.matches_to_skip = n;
+    }
+
+    /// Sends these bytes to the client at each [`Cut::Before`] and [`Cut::After`], as a pooler reports a lost server.
+    pub fn reply_at_cuts(&self, reply: &[u8]) {
+        lock(&self.state).reply_at_cut = reply.to_vec();
     }
 
     /// Replaces text in every request. The lengths must be equal, because requests contain their own length.
@@ -250,15 +257,18 @@ async fn relay(mut client: TcpStream, server: String, state: Arc<Mutex<State>>) 
         let receiver = if is_request { &mut server } else { &mut client };
         match cut {
             None => receiver.write_all(chunk).await?,
-            Some(Cut::Before(_)) => return Ok(()),
+            Some(Cut::Before(_)) => break,
             Some(Cut::Silent(_)) => return std::future::pending().await,
             Some(Cut::After(_)) => {
                 receiver.write_all(chunk).await?;
-                return server.read(&mut reply).await.map(drop);
+                let _lost = server.read(&mut reply).await?;
+                break;
             }
             Some(Cut::Bytes(left)) => return receiver.write_all(&chunk[..left]).await,
         }
     }
+    let reply = lock(&state).reply_at_cut.clone();
+    client.write_all(&reply).await
 }
 
 /// Passes a request through [`Proxy::intercept`], if that is waiting for one.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idempotent_runtime::{Disposition, Error};
+use idempotent_runtime::{Disposition, Error, is_transient};
 use servers::Server;
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _, PgPool};
@@ -122,6 +122,20 @@ async fn deferred_trigger_error_is_returned() {
     world.run("CREATE CONSTRAINT TRIGGER audit AFTER INSERT ON effects INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION audit()").await;
     let error = world.deliver("m").await.unwrap_err();
     assert!(error.to_string().contains("\"audits\""), "{error}");
+    assert_eq!((world.effects().await, world.claims().await), (0, 0));
+}
+
+/// A pooler's `XX000` differs in that it names no routine.
+#[tokio::test]
+async fn the_servers_own_internal_error_at_commit_is_returned() {
+    let world = World::new().await;
+    let trigger = "
+        CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE internal_error; END $$;
+        CREATE CONSTRAINT TRIGGER fail AFTER INSERT ON effects INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION fail()";
+    world.run(trigger).await;
+    let error = world.deliver("m").await.unwrap_err();
+    assert!(Error::find(&error).is_none() && !is_transient(&error), "{error}");
+    assert_eq!(error.as_database_error().unwrap().code().unwrap(), "XX000");
     assert_eq!((world.effects().await, world.claims().await), (0, 0));
 }
 

@@ -12,6 +12,7 @@ mod outlived;
 mod padded_keys;
 mod partitions;
 mod pgbouncer;
+mod pooler_errors;
 mod renamed_savepoints;
 mod restarted;
 mod schemas;

@@ -27,6 +27,11 @@ impl ErrorCodes for sqlx::Postgres {
             "25006" => ErrorClass::ReadOnly,
             // An operator ended the session, or Citus lost a worker. Either can happen after the commit.
             code if code.starts_with("57") || code.starts_with("08") => ErrorClass::Unknown,
+            // Pgpool-II lost the server, which can also happen after the commit. The server's own errors name a routine.
+            // The code matters too, because PgDog sends real refusals without a routine.
+            "XX000" if error.routine().is_none() => ErrorClass::Unknown,
+            // statement_completion_unknown
+            "40003" => ErrorClass::Unknown,
             _ => ErrorClass::Refused,
         }
     }
@@ -99,15 +104,15 @@ mod tests {
         (&["40001", "40P01"], TRANSIENT, Conflict),
         (&["55P03", "57014"], TRANSIENT, Busy),
         (&["25006"], TRANSIENT, ReadOnly),
-        (&["25P03", "25P04", "40003", "53300"], TRANSIENT, Refused),
-        (&["57P01", "57P02", "57P03", "57P05"], TRANSIENT, Unknown),
+        (&["25P03", "25P04", "53300"], TRANSIENT, Refused),
+        (&["40003", "57P01", "57P02", "57P03", "57P05"], TRANSIENT, Unknown),
         (&["08000", "08001", "08003", "08004", "08006", "08007"], TRANSIENT, Unknown),
         (&["22001", "22007", "22008", "22009", "22021", "22P02", "22P05"], REJECTED, Refused),
         (&["42P01", "42703", "42P10"], LASTING, MissingTable),
         (&["25P01"], LASTING, NoTransaction),
         (&["25P02", "3B001"], LASTING, TransactionAborted),
         (&["P0001"], LASTING, RowRejected),
-        (&["08P01", "57000", "57P04"], LASTING, Unknown),
+        (&["08P01", "57000", "57P04", "XX000"], LASTING, Unknown),
         // These mean more only with a constraint or a routine.
         (&["23514", "54000", "42501"], LASTING, Refused),
         // Neighbours of the codes above.
@@ -116,7 +121,7 @@ mod tests {
         (&["25000", "25001", "25005", "25007", "25008", "34000", "3B000", "40000", "40002"], LASTING, Refused),
         (&["42601", "42701", "42702", "42704", "42883", "42P02", "42P07", "42P11"], LASTING, Refused),
         (&["53000", "53100", "53200", "53400", "54001", "55000", "55006", "55P02", "55P04"], LASTING, Refused),
-        (&["09000", "0A000", "28000", "28P01", "3D000", "3F000", "58030", "P0000", "P0002", "XX000"], LASTING, Refused),
+        (&["09000", "0A000", "28000", "28P01", "3D000", "3F000", "58030", "P0000", "P0002", "XX001"], LASTING, Refused),
     ];
 
     // The tags of an `ErrorResponse`'s fields.
@@ -161,6 +166,8 @@ mod tests {
             ("22P02", (ROUTINE, "string_to_uuid"), REJECTED, Refused),
             ("42501", (ROUTINE, "ExecWithCheckOptions"), LASTING, RowRejected),
             ("42501", (ROUTINE, "aclcheck_error"), LASTING, Refused),
+            ("XX000", (ROUTINE, "exec_stmt_raise"), LASTING, Refused),
+            ("40003", (ROUTINE, "exec_stmt_raise"), TRANSIENT, Unknown),
         ] {
             let error = error("ERROR", code, Some(field)).await;
             assert_eq!((advice(&error), Postgres::classify(&error)), (expected, class), "{code} with {field:?}");

@@ -163,7 +163,7 @@ fn has_outage_code(error: &PgDatabaseError) -> bool {
         return false;
     }
     // Pgpool-II and Supavisor report an outage with the code that the server uses for an internal error.
-    if !is_from_server && error.severity() == PgSeverity::Fatal && error.code() == "XX000" {
+    if !is_from_server && error.code() == "XX000" {
         return true;
     }
     OUTAGE_CODES.iter().any(|prefix| error.code().starts_with(prefix))

@@ -261,8 +261,9 @@ async fn a_fatal_08p01_from_the_server_uses_no_attempt() {
 }
 
 #[tokio::test]
-async fn a_poolers_fatal_xx000_uses_no_attempt() {
+async fn a_poolers_xx000_uses_no_attempt_at_any_severity() {
     check_waits_for_login("XX000", b"SFATAL\0CXX000\0Mfailed to create a backend connection\0\0").await;
+    check_waits_for_login("XX000", b"SERROR\0CXX000\0Munable to read data from DB node 0\0\0").await;
 }
 
 #[tokio::test]
@@ -271,10 +272,10 @@ async fn an_xx000_from_a_statement_uses_an_attempt() {
 }
 
 #[tokio::test]
-async fn a_refusal_that_differs_from_a_poolers_in_routine_severity_or_code_uses_an_attempt() {
+async fn a_refusal_that_differs_from_a_poolers_in_routine_or_code_uses_an_attempt() {
     for (code, fields) in [
         ("XX000", "SFATAL\0VFATAL\0CXX000\0Mcache lookup failed\0RCheckMyDatabase\0\0"),
-        ("XX000", "SERROR\0CXX000\0Mrefused\0\0"),
+        ("XX000", "SERROR\0VERROR\0CXX000\0Mcache lookup failed\0RCheckMyDatabase\0\0"),
         ("XX001", "SFATAL\0CXX001\0Mrefused\0\0"),
     ] {
         let port = refuse_logins(fields.as_bytes()).await;

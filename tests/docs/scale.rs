@@ -4,9 +4,16 @@ use idempotent_runtime::{Claim, Outcome, migrate, purge, replay};
 use servers::{Server, Subscription, eventually, psql};
 use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 
-use crate::fixture::Fixture;
+use crate::fixture::{Fixture, code_spans, page, section};
 
 pub(crate) const PARTITION: &str = include_str!("../../docs/partition.sql");
+
+/// Returns the page's pattern for `pg_dump -t`.
+pub(crate) fn pages_pattern() -> String {
+    let page = page("scale");
+    let pattern = code_spans(section(&page, "Partitions")).find_map(|code| code.strip_prefix("-t "));
+    pattern.unwrap().trim_matches('\'').to_owned()
+}
 
 async fn deliver(pool: &PgPool, id: i64) -> Outcome<i64> {
     let claim = Claim::new("partitions", id).unwrap();
@@ -115,6 +122,27 @@ async fn subscribers_keep_receiving_claims() {
         let error = copy.execute(PARTITION).await.unwrap_err();
         assert!(error.to_string().contains("before subscribing"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_later_publication_can_be_subscribed_to_only_if_it_publishes_via_the_root() {
+    let server = Server::own_postgres_with(Subscription::SERVER_OPTIONS).await;
+    let (source, target) = (server.database().await, server.database().await);
+    let (primary, copy) = (migrated(&source).await, migrated(&target).await);
+    primary.execute(PARTITION).await.unwrap();
+    primary.execute("CREATE PUBLICATION service FOR TABLE processed_messages").await.unwrap();
+
+    let url = source.url();
+    let subscribe =
+        format!("CREATE SUBSCRIPTION service CONNECTION '{url}' PUBLICATION service WITH (create_slot = false)");
+    let error = copy.execute(AssertSqlSafe(subscribe)).await.unwrap_err();
+    assert_eq!(error.as_database_error().unwrap().code().unwrap(), "42P01", "{error}");
+
+    primary.execute("ALTER PUBLICATION service SET (publish_via_partition_root = true)").await.unwrap();
+    let subscription = Subscription::create(&source, "service", &target).await;
+    deliver(&primary, 1).await;
+    subscription.catch_up().await;
+    assert_eq!(deliver(&copy, 1).await, Outcome::Replayed(1));
 }
 
 #[tokio::test]

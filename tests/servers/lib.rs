@@ -38,7 +38,7 @@ pub use fixture::PostgresFixture;
 pub use frozen_clock::FrozenClock;
 pub use port::free_port;
 pub use proxy::{Cut, Proxy};
-pub use psql::psql;
+pub use psql::{pg_dump, psql};
 pub use server::Server;
 pub use service::Service;
 pub use subscription::Subscription;

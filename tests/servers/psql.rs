@@ -1,4 +1,4 @@
-//! Runs scripts as an operator would.
+//! Runs scripts and takes dumps as an operator would.
 
 use std::process::Command;
 
@@ -13,4 +13,15 @@ pub fn psql(url: &str, script: &str) -> String {
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.success(), "{errors}");
     errors
+}
+
+/// Returns a dump as a script.
+///
+/// # Errors
+///
+/// Returns the errors of `pg_dump`, if it fails.
+pub fn pg_dump(url: &str, options: &[&str]) -> Result<String, String> {
+    let output = Command::new("pg_dump").args(options).arg(url).output().expect("failed to run pg_dump");
+    let text = |bytes| String::from_utf8(bytes).expect("UTF-8");
+    if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
 }

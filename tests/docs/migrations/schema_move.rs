@@ -1,5 +1,7 @@
 //! The steps of "Move a tenant to its own schema", with separate accounts for the DBA, the migrations and the service.
 
+mod backups;
+
 use futures_util::future::join_all;
 use idempotent_runtime::{Outcome, migrate, migrate_in};
 use servers::{Database, Server, Subscription, eventually, psql};
@@ -20,7 +22,8 @@ const GRANT_TO_REPLICA: &str =
 async fn server_with_accounts() -> Server {
     let server = Server::own_postgres_with(Subscription::SERVER_OPTIONS).await;
     let password = password(server.url());
-    let roles = ["migrations", "dba IN ROLE migrations", "app", "replica REPLICATION", "anon", "authenticated"];
+    let roles =
+        ["migrations", "dba IN ROLE migrations", "app", "replica REPLICATION", "backup", "anon", "authenticated"];
     let roles = roles.map(|role| format!("CREATE USER {role} PASSWORD '{password}';"));
     assert_eq!(psql(server.url(), &roles.concat()), "");
     server
@@ -149,6 +152,29 @@ async fn a_whole_service_keeps_its_claims_rows_and_subscriber_over_two_starts() 
         assert_eq!(send(&pool, message).await, [], "{message}");
     }
     assert_eq!(send(&pool, "after the failover").await, [Outcome::Processed(20)]);
+}
+
+#[tokio::test]
+async fn row_level_security_reaches_the_new_partitions_if_it_is_repeated_before_them() {
+    const ENABLE: &str = "
+        ALTER TABLE processed_messages ENABLE ROW LEVEL SECURITY;
+        CREATE POLICY service ON processed_messages TO app USING (true)";
+    const SECURED: &str = "pg_class WHERE relnamespace = 'billing'::regnamespace AND relrowsecurity";
+    let server = server_with_accounts().await;
+    let service = Service::new(&server).await;
+    service.run("dba", ENABLE);
+    send(&service.pool("app", "public"), "old").await;
+
+    service.create_tables().await;
+    assert_eq!(service.count(SECURED).await, 0);
+    service.run("dba", ENABLE);
+    service.publish_partition_and_revoke();
+    assert_eq!(service.count(SECURED).await, 1 + 16);
+
+    service.copy_claims();
+    let pool = service.start("public").await.unwrap();
+    assert_eq!(send(&pool, "old").await, []);
+    assert_eq!(send(&pool, "new").await, [Outcome::Processed(10)]);
 }
 
 #[tokio::test]

@@ -1,22 +1,15 @@
 //! Dumps and restores.
 
-use std::process::Command;
 use std::rc::Rc;
 
+use servers::pg_dump;
+
 use super::{OPEN_BY_DEFAULT, Site};
-use crate::fixture::{code_spans, page, section};
+use crate::scale::pages_pattern;
 
 /// Returns a dump of the payments and of the tables that match `pattern`, or the errors of `pg_dump`.
 fn dump(site: &Site, account: &str, pattern: &str) -> Result<String, String> {
-    let output = Command::new("pg_dump").args(["-t", "payments", "-t", pattern, &site.url(account)]).output().unwrap();
-    let text = |bytes| String::from_utf8(bytes).unwrap();
-    if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
-}
-
-fn pages_pattern() -> String {
-    let page = page("scale");
-    let pattern = code_spans(section(&page, "Partitions")).find_map(|code| code.strip_prefix("-t "));
-    pattern.unwrap().trim_matches('\'').to_owned()
+    pg_dump(&site.url(account), &["-t", "payments", "-t", pattern])
 }
 
 /// Restores a dump into a new database that has default privileges.

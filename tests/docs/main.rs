@@ -30,6 +30,7 @@ mod markdown;
 mod migrations;
 mod moving;
 mod nested;
+mod numbers;
 mod observability;
 mod offset_keys;
 mod partition_access;

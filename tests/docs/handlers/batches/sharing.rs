@@ -1,5 +1,8 @@
 //! Items from the list of what messages share. Each test compares a batch with single deliveries, and tries the remedy.
 
+use std::cell::RefCell;
+use std::collections::HashSet;
+
 use idempotent_runtime::{Claim, Outcome, dead_letter, deliver, deliver_batch, idempotent};
 use servers::{Database, FrozenClock};
 use sqlx::postgres::PgListener;
@@ -50,6 +53,54 @@ async fn identical_notifications_are_folded_unless_the_payload_has_the_id() {
 
     values(deliver_batch(&pool, claims("remedy"), async |tx, id| notify(tx, &format!("changed {id}")).await).await);
     assert_eq!(payloads(&pool, &mut listener).await, ["changed 0", "changed 1", "changed 2"]);
+}
+
+/// How a body finds out whether a customer's row exists.
+#[derive(Clone, Copy)]
+enum Lookup<'a> {
+    Cache(&'a RefCell<HashSet<String>>),
+    Database,
+}
+
+/// Inserts a customer, unless it exists. The database rejects an id that is not a number.
+async fn add_customer(tx: &mut PgTransaction<'_>, lookup: Lookup<'_>, id: &str) -> sqlx::Result<()> {
+    let exists = match lookup {
+        Lookup::Cache(cache) => cache.borrow().contains(id),
+        Lookup::Database => {
+            let find = sqlx::query("SELECT FROM customers WHERE id = $1::int").bind(id);
+            find.fetch_optional(&mut **tx).await?.is_some()
+        }
+    };
+    if !exists {
+        sqlx::query("INSERT INTO customers VALUES ($1::int)").bind(id).execute(&mut **tx).await?;
+    }
+    if let Lookup::Cache(cache) = lookup {
+        cache.borrow_mut().insert(id.to_owned());
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_rollback_loses_a_write_that_the_body_remembers_unless_it_asks_the_database() {
+    let database = Database::postgres().await;
+    let pool = PgPool::connect(database.url()).await.unwrap();
+    idempotent_runtime::migrate(&pool).await.unwrap();
+    pool.execute("CREATE TABLE customers (id int PRIMARY KEY)").await.unwrap();
+    let _clock = FrozenClock::start();
+    let cache = RefCell::default();
+
+    let single = Claim::new("single", "1").unwrap();
+    value(deliver(&pool, &single, async |tx| add_customer(tx, Lookup::Cache(&cache), "1").await).await);
+
+    for (consumer, lookup, good) in [("batch", Lookup::Cache(&cache), "2"), ("remedy", Lookup::Database, "3")] {
+        let ids = [good, "malformed"];
+        let claims = ids.map(|id| Claim::new(consumer, id));
+        let results = deliver_batch(&pool, claims, async |tx, index| add_customer(tx, lookup, ids[index]).await).await;
+        assert!(matches!(results.as_deref(), Ok([Ok(Outcome::Processed(())), Err(_)])), "{consumer}: {results:?}");
+    }
+    let customers: Vec<i32> =
+        sqlx::query_scalar("SELECT id FROM customers ORDER BY id").fetch_all(&pool).await.unwrap();
+    assert_eq!(customers, [1, 3]);
 }
 
 async fn mariadb(schema: &'static str) -> MySqlPool {

@@ -62,6 +62,23 @@ async fn a_tenants_messages_repeat_after_a_restore_unless_the_dump_has_the_new_s
 }
 
 #[tokio::test]
+async fn a_dump_of_tables_ignores_schemas_and_their_grants() {
+    let server = server_with_accounts().await;
+    let service = moved(&server).await;
+    service.run("dba", GRANT_TO_BACKUP);
+    send(&service.start("public").await.unwrap(), "new").await;
+
+    let url = url_as("backup", service.database.url());
+    assert!(!pg_dump(&url, &["-t", "public.*", "-n", "billing"]).unwrap().contains("billing."));
+
+    let dump = pg_dump(&url, &["-t", "public.*", "-t", "billing.*"]).unwrap();
+    assert!(!dump.contains("CREATE SCHEMA"));
+    let copy = Service { database: server.database().await };
+    copy.run("postgres", &format!("CREATE SCHEMA billing;\n{dump}"));
+    assert_eq!(send(&copy.pool("app", NEW_PATH), "new").await, [Outcome::Processed(15)]);
+}
+
+#[tokio::test]
 async fn a_pattern_without_a_schema_matches_only_in_the_search_path() {
     let server = server_with_accounts().await;
     let service = moved(&server).await;

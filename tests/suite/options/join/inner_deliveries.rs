@@ -95,11 +95,11 @@ async fn ask_for_stock(world: &World, outer: &Claim, inner: &Claim) {
 }
 
 async fn purge_after_30_days(world: &World) {
-    let earlier = match <Db as sqlx::Database>::NAME {
-        "SQLite" => "strftime('%Y-%m-%d %H:%M:%f', expires_at, '-30 days')",
-        _ => "expires_at - INTERVAL '30' DAY",
+    let later = match <Db as sqlx::Database>::NAME {
+        "SQLite" => "datetime('now', '+30 days')",
+        _ => "CURRENT_TIMESTAMP + INTERVAL '30' DAY",
     };
-    world.run(&format!("UPDATE processed_messages SET expires_at = {earlier}")).await;
+    world.run(&format!("UPDATE processed_messages SET expires_at = '2001-01-01' WHERE expires_at < {later}")).await;
     purge(&world.pool).await.unwrap();
 }
 

@@ -10,13 +10,14 @@ use super::delivery::{Decision, Delivery, Mode};
 use super::duplicates::Originals;
 use super::nesting::Frame;
 use super::pools::with_state;
-use super::waiting::{Permit, affordable_lock_wait, back_off};
+use super::waiting::{Permit, affordable_lock_wait};
 use super::{claims, duplicates};
 use crate::error::Error;
 use crate::store::batch::BatchStore;
 use crate::store::errors::{ErrorClass, map_claim_error};
 use crate::store::guard::ConnectionGuard;
 use crate::store::interface::{BeginOptions, Condition, LockWait, Owner, Server, Store};
+use crate::store::pacing::{DeadConnectionPacer, back_off};
 use crate::store::request::execute_checked;
 use crate::store::timeout::{DEFAULT_WAIT, RETRY_TIMEOUT, with_timeout};
 use crate::store::token::random_token;
@@ -54,6 +55,7 @@ pub(crate) struct Attempts<'p, DB: BatchStore> {
     waiting_since: Instant,
     /// After a failover, every connection that was in the pool may be read-only.
     read_only_retries: u32,
+    pacer: DeadConnectionPacer,
 }
 
 impl<'p, DB: BatchStore> Attempts<'p, DB> {
@@ -70,6 +72,7 @@ impl<'p, DB: BatchStore> Attempts<'p, DB> {
             start: now,
             waiting_since: now,
             read_only_retries: pool.size(),
+            pacer: DeadConnectionPacer::new(),
         }
     }
 
@@ -216,10 +219,10 @@ impl<'p, DB: BatchStore> Attempts<'p, DB> {
                 _ => map_claim_error::<DB>(error, delivery.consumer()),
             });
         }
-        if class == ErrorClass::ReadOnly {
-            self.read_only_retries -= 1;
-        } else {
-            back_off(self.start.elapsed()).await;
+        match class {
+            ErrorClass::ReadOnly => self.read_only_retries -= 1,
+            ErrorClass::Unknown => self.pacer.pause(self.pool, self.start.elapsed()).await,
+            _ => back_off(self.start.elapsed()).await,
         }
         Ok(Next::Retry)
     }

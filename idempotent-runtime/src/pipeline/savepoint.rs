@@ -13,11 +13,11 @@ use super::commit::{claim_was_committed, log_early_end, map_aborted, prepare_com
 use super::delivery::{Delivery, Verdict};
 use super::nesting::{Frame, OpenJoin, Witness};
 use super::outlived::has_outlived;
-use super::waiting::back_off;
 use crate::error::{Error, LossKind};
 use crate::store::disconnect::disconnect;
 use crate::store::errors::{ErrorClass, map_claim_error};
 use crate::store::interface::{LockWait, Owner, Savepoint, Store};
+use crate::store::pacing::back_off;
 use crate::store::request::{execute_checked, expect_reply, fetch_last_value};
 use crate::store::sqlx_internals::{drain, nested_levels};
 use crate::store::timeout::{CLEANUP_TIMEOUT, DEFAULT_WAIT, MAX_LOCK_WAIT, REPLY_TIMEOUT, with_timeout};

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use sqlx::Pool;
 use tokio::sync::{Mutex, OwnedMutexGuard};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::pools::with_state;
 use crate::claim::Claim;
@@ -107,11 +107,6 @@ pub(super) fn affordable_lock_wait<DB: Store>(pool: &Pool<DB>) -> Duration {
     let in_use = (pool.size() as usize).saturating_sub(pool.num_idle());
     let capacity = pool.options().get_max_connections() as usize;
     if in_use <= capacity / 2 { MAX_LOCK_WAIT } else { DB::SHORT_LOCK_WAIT }
-}
-
-/// Pauses between two attempts. The pause grows with the time that has already passed.
-pub(crate) async fn back_off(elapsed: Duration) {
-    sleep((Duration::from_millis(10) + elapsed / 8).min(Duration::from_millis(250))).await;
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout};
 
 use super::errors::ErrorClass;
 use super::interface::{Condition, Store};
+use super::pacing::DeadConnectionPacer;
 use super::request::execute;
 use super::timeout::{CHECK_CLEANUP_TIMEOUT, CLEANUP_TIMEOUT, RETRY_TIMEOUT, with_timeout};
 
@@ -126,6 +127,7 @@ pub(crate) async fn read<DB: Store, T>(
     query: impl AsyncFnOnce(&mut DB::Connection) -> sqlx::Result<T> + Clone,
 ) -> sqlx::Result<T> {
     let start = Instant::now();
+    let mut pacer = DeadConnectionPacer::new();
     loop {
         let mut guard = ConnectionGuard::acquire(pool).await?;
         let result = async {
@@ -134,8 +136,9 @@ pub(crate) async fn read<DB: Store, T>(
             transaction.rollback().await.map(|()| value)
         };
         match with_timeout(result).await {
-            Err(error) if start.elapsed() <= RETRY_TIMEOUT && guard.is_dead(&error).await => {}
+            Err(error) if start.elapsed() <= RETRY_TIMEOUT && guard.is_dead(&error).await => drop(guard),
             result => return guard.finish(result).await,
         }
+        pacer.pause(pool, start.elapsed()).await;
     }
 }

@@ -13,6 +13,7 @@ mod padded_keys;
 mod partitions;
 mod pgbouncer;
 mod pooler_errors;
+mod pooler_outage;
 mod renamed_savepoints;
 mod restarted;
 mod schemas;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use futures_util::future::join_all;
 use idempotent_runtime::{Disposition, is_transient, position};
 use servers::{Cut, Proxy, eventually};
 use sqlx::pool::PoolOptions;
@@ -33,11 +34,14 @@ async fn killed_connection_rolls_back() {
     assert_eq!((world.effects().await, world.claims().await), (2, 2));
 }
 
-/// Returns a world whose pool holds only dead connections, and hands them out untested.
+/// Returns a world whose pool holds only dead connections, and hands them out untested. They are too many to try with a
+/// pause after each.
 async fn with_dead_connections() -> World {
-    let world = World::with(PoolOptions::new().max_connections(4).test_before_acquire(false)).await;
+    const CONNECTIONS: u32 = 60;
+
+    let world = World::with(PoolOptions::new().max_connections(CONNECTIONS).test_before_acquire(false)).await;
     let mut connections = vec![];
-    for _ in 0..4 {
+    for _ in 0..CONNECTIONS {
         connections.push(world.pool.acquire().await.unwrap());
     }
     let mut sessions = vec![];
@@ -45,7 +49,7 @@ async fn with_dead_connections() -> World {
         sessions.push(sqlx::query_scalar(crate::SESSION).fetch_one(&mut **connection).await.unwrap());
     }
     drop(connections);
-    while world.pool.num_idle() < 4 {
+    while world.pool.num_idle() < CONNECTIONS as usize {
         tokio::task::yield_now().await;
     }
     for session in sessions {
@@ -58,6 +62,14 @@ async fn with_dead_connections() -> World {
 async fn dead_pooled_connections_are_replaced() {
     let world = with_dead_connections().await;
     assert!(world.deliver("m").await.unwrap().is_processed());
+}
+
+#[tokio::test]
+async fn concurrent_copies_on_dead_connections_have_one_effect() {
+    let world = with_dead_connections().await;
+    let copies = (0..120).map(async |copy| world.deliver(&(copy % 40).to_string()).await.unwrap());
+    assert_eq!(join_all(copies).await.iter().filter(|outcome| outcome.is_processed()).count(), 40);
+    assert_eq!((world.effects().await, world.claims().await), (40, 40));
 }
 
 #[tokio::test]

@@ -20,6 +20,7 @@ mod outlived;
 mod outside_effects;
 mod purge_concurrency;
 mod purge_during_call;
+mod read_only_sessions;
 mod reply_timeouts;
 mod returned_calls;
 mod round_trips;

@@ -62,6 +62,9 @@ const MAX_NAMED_SCHEMAS: usize = 10;
 /// way also share keys: give each its own tables with `migrate_in`, or make the tenant the `sender`. If the handler is
 /// deployed, read [the guide](crate::guide::tenants#separate-the-tenants-of-a-deployed-handler) first.
 ///
+/// PostgreSQL silently leaves a schema out of the path if it is missing, or if the account lacks `USAGE` on it. `migrate`
+/// logs a warning if such a schema comes before the tables that it found, unless it is a missing `"$user"`.
+///
 /// If the path [does not reach the tables](crate::guide::upgrading#keep-the-tables-in-the-search-path), `migrate` creates
 /// new ones, and old messages run again. So before it creates tables that another schema already has, it logs a warning.
 /// It still succeeds, because those may belong to another service.
@@ -164,6 +167,16 @@ async fn try_migrate<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) -> sql
              share these tables, one tenant's key makes another's message a duplicate: give each tenant its own tables \
              with `migrate_in`, or make the tenant the `sender`. If the handler is deployed, read \
              `idempotent_runtime::guide::tenants` first"
+        );
+    }
+    let skipped_schemas = tables.skipped_schemas();
+    if !skipped_schemas.is_empty() {
+        tracing::warn!(
+            "using the tables of a later schema, because PostgreSQL leaves {skipped_schemas:?} out of `search_path`: the \
+             name is wrong or needs double quotes, the schema is missing, or this account lacks `USAGE` on it. If this \
+             service has had claims in the intended schema, its old messages will run again: stop it, restore that \
+             schema if it was lost, and follow \"New tables hide the old ones\" in the runbook, \
+             `idempotent_runtime::guide::operating`. Remove the name from the path only if nothing needs that schema"
         );
     }
     for defect in tables.claims.defects.iter().chain(&tables.positions.defects) {

@@ -21,6 +21,7 @@ mod server_log;
 mod session_settings;
 mod set_local;
 mod shared_transactions;
+mod skipped_schemas;
 mod sqlx_internals;
 mod statement_statistics;
 mod subtransactions;

@@ -29,7 +29,16 @@ impl Schema for Postgres {
     // - The rows may be stored in partitions, or in the tables behind a view. `pg_partition_tree` would lock the partitions.
     // - A repair names the schema, because it may be run with another `search_path`.
     // - Every deterministic collation tells different bytes apart.
-    const DESCRIBE_TABLES: &str = "
+    // - No function lists the schemas that PostgreSQL leaves out of `search_path`, so `path` splits the setting as the server
+    //   does. The "C" collation limits white space and case folding to ASCII, and the cast to `name` truncates a long name.
+    // - Some entries of the path need not name a schema. `\$user` is how Supabase spells its first.
+    const DESCRIBE_TABLES: &str = r#"
+        WITH path AS (
+            SELECT ordinal, entry, CASE entry WHEN '$user' THEN current_role ELSE entry END AS schema_name
+            FROM regexp_matches(current_setting('search_path') COLLATE "C", $$"((?:[^"]|"")*)"|([^",\s][^,\s]*)$$, 'g')
+                WITH ORDINALITY AS matches (parts, ordinal)
+            CROSS JOIN LATERAL (SELECT coalesce(replace(parts[1], '""', '"'), lower(parts[2]))::name) AS entries (entry)
+        )
         SELECT relname, property, value
         FROM pg_class AS class
         JOIN pg_namespace AS namespace ON namespace.oid = relnamespace
@@ -59,7 +68,7 @@ impl Schema for Postgres {
                     WHERE (SELECT relkind FROM pg_class WHERE oid = id) = 'p')
                 SELECT id FROM tree))
             UNION ALL
-            SELECT 'not_bytewise', format('ALTER TABLE %I.%I ALTER %I TYPE text COLLATE \"C\"', nspname, relname, attname)
+            SELECT 'not_bytewise', format('ALTER TABLE %I.%I ALTER %I TYPE text COLLATE "C"', nspname, relname, attname)
             FROM pg_attribute
             WHERE attrelid = class.oid AND attname IN ('consumer', 'sender', 'key', 'entity') AND (
                 (SELECT typname = 'citext' OR typbasetype::regtype::text LIKE '%citext' FROM pg_type WHERE oid = atttypid)
@@ -70,8 +79,15 @@ impl Schema for Postgres {
             SELECT 'other_schema', nspname::text WHERE nspname <> current_schema()
             UNION ALL
             SELECT 'current_schema', current_schema()::text WHERE nspname <> current_schema()
+            UNION ALL
+            SELECT 'skipped_schema', schema_name::text
+            FROM path
+            WHERE ordinal < (SELECT min(ordinal) FROM path WHERE schema_name = namespace.nspname)
+                AND NOT coalesce(
+                    (SELECT has_schema_privilege(oid, 'USAGE') FROM pg_namespace WHERE nspname = schema_name),
+                    entry IN ('$user', $$\$user$$, 'pg_temp', ''))
         ) AS properties (property, value)
-        WHERE class.oid IN (to_regclass('processed_messages'), to_regclass('processed_messages_positions'))";
+        WHERE class.oid IN (to_regclass('processed_messages'), to_regclass('processed_messages_positions'))"#;
 
     // Unlike `to_regclass` and `information_schema`, the catalog shows schemas that the account may not use.
     const DESCRIBE_OTHER_SCHEMAS: Option<&str> = Some(

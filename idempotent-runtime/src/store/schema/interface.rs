@@ -19,6 +19,7 @@ pub(crate) trait Schema: Store {
     /// | `not_durable` | the repair, if a rollback keeps the table's rows or a crash loses them |
     /// | `not_bytewise` | the repair, for each column of the key that does not compare bytes |
     /// | `other_schema`, `current_schema` | present if the table was found outside the current schema |
+    /// | `skipped_schema` | the name of a schema that PostgreSQL leaves out of `search_path`, ahead of the table's |
     const DESCRIBE_TABLES: &'static str;
 
     /// Describes the tables of the same names outside the current schema, by the properties `column`, `unique_key` and

@@ -3,6 +3,8 @@
 //! No version is recorded in the database. The application's own migrations may have created the tables, and a service
 //! without DDL rights could not add a version table to them.
 
+use std::collections::HashSet;
+
 use super::interface::Schema;
 use crate::error::Error;
 use crate::store::request::fetch_text;
@@ -70,6 +72,7 @@ pub(crate) struct TableReport {
     pub(crate) state: TableState,
     pub(crate) has_expiry_index: bool,
     schema_mismatch: Option<SchemaMismatch>,
+    skipped_schemas: Vec<String>,
     /// A message for each way in which the table was altered that breaks a guarantee.
     pub(crate) defects: Vec<String>,
 }
@@ -102,6 +105,13 @@ impl Tables {
 
     pub(crate) fn schema_mismatch(&self) -> Option<&SchemaMismatch> {
         self.claims.schema_mismatch.as_ref().or(self.positions.schema_mismatch.as_ref())
+    }
+
+    /// Returns the schemas that PostgreSQL leaves out of `search_path` ahead of either table, each once.
+    pub(crate) fn skipped_schemas(&self) -> Vec<&String> {
+        let mut seen = HashSet::new();
+        let schemas = self.claims.skipped_schemas.iter().chain(&self.positions.skipped_schemas);
+        schemas.filter(|schema| seen.insert(*schema)).collect()
     }
 
     /// Returns whether `rows`, which describe another schema, show one of the library's tables that is missing here.
@@ -146,12 +156,20 @@ impl TableReport {
             }
             _ => None,
         };
+        let skipped_schemas = values("skipped_schema").into_iter().map(str::to_owned).collect();
         let has_expiry_index = is_view || !values("expiry_index").is_empty();
         let defects = DEFECTS.iter().filter_map(|(property, consequence)| {
             let repair = values(property).join("; ");
             (!repair.is_empty()).then(|| format!("the table `{}` {consequence}. Repair: {repair}", layout.name))
         });
-        Self { name: layout.name, state, has_expiry_index, schema_mismatch, defects: defects.collect() }
+        Self {
+            name: layout.name,
+            state,
+            has_expiry_index,
+            schema_mismatch,
+            skipped_schemas,
+            defects: defects.collect(),
+        }
     }
 
     /// Fails with an error that says what to do, unless the table is ready for use.

@@ -1,7 +1,7 @@
 //! Dumps and restores after a move.
 
 use idempotent_runtime::Outcome;
-use servers::{Server, pg_dump, psql};
+use servers::{Server, log, pg_dump, psql};
 
 use super::{NEW_PATH, Service, send, server_with_accounts};
 use crate::fixture::{recipe, url_as};
@@ -76,6 +76,35 @@ async fn a_dump_of_tables_ignores_schemas_and_their_grants() {
     let copy = Service { database: server.database().await };
     copy.run("postgres", &format!("CREATE SCHEMA billing;\n{dump}"));
     assert_eq!(send(&copy.pool("app", NEW_PATH), "new").await, [Outcome::Processed(15)]);
+}
+
+#[tokio::test]
+async fn a_start_after_a_restore_of_tables_warns_until_the_service_may_use_the_new_schema() {
+    const WARNING: [&str; 2] = ["WARN", r#"leaves ["billing"] out of `search_path`"#];
+    let server = server_with_accounts().await;
+    let service = moved(&server).await;
+    send(&service.start("public").await.unwrap(), "new").await;
+
+    let dump = pg_dump(service.database.url(), &["-t", "public.*", "-t", "billing.*"]).unwrap();
+    let copy = Service { database: server.database().await };
+    copy.run("postgres", &format!("CREATE SCHEMA billing;\n{dump}"));
+    copy.run("postgres", "GRANT CREATE ON SCHEMA public TO migrations");
+    log::start();
+    let pool = copy.start("public").await.unwrap();
+    assert!(log::has_line(&WARNING), "{}", log::text());
+    assert_eq!(send(&pool, "in the old tables").await, [Outcome::Processed(15)]);
+    pool.close().await;
+
+    // Steps 4 to 6 of the repair that the warning names.
+    let merge = recipe("operating", "New tables hide the old ones", 2).replace("billing.credit", "wallets.credit");
+    copy.run("postgres", &merge);
+    copy.run("postgres", "GRANT USAGE ON SCHEMA billing TO app");
+    log::start();
+    let pool = copy.start("public").await.unwrap();
+    assert!(!log::has_line(&WARNING), "{}", log::text());
+    for message in ["old", "new", "in the old tables"] {
+        assert_eq!(send(&pool, message).await, [], "{message}");
+    }
 }
 
 #[tokio::test]

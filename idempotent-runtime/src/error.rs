@@ -125,12 +125,13 @@ pub enum Error {
     /// On PostgreSQL, a `join` handler that ends a transaction of its caller can get this error too, and then
     /// [part of its work may be stored](crate::guide::broken_rules#a-transaction-that-ends-early).
     #[error(
-        "the database did not confirm whether the transaction of `{consumer}` committed; deliver the message again"
+        "the database did not confirm whether the transaction of `{consumer}` committed; deliver the message again. Cause: {source}"
     )]
     CommitUnknown {
         /// The handler's consumer name.
         consumer: &'static str,
-        /// The error that took the place of the reply.
+        /// The error that took the place of the reply. It is part of this error's text too, because the chain of sources
+        /// of a [`sqlx::Error::Database`] ends before it.
         source: sqlx::Error,
     },
     /// Two handlers in this program have the same consumer name, so each would skip the other's messages.
@@ -407,12 +408,13 @@ mod tests {
     }
 
     #[test]
-    fn a_cause_is_in_the_text_or_is_the_source() {
+    fn a_cause_is_in_the_text_and_only_that_of_a_commit_is_the_source_too() {
         let explained = Error::NotMigrated { source: sqlx::Error::Configuration("rename it".into()) };
         assert_eq!(explained.to_string(), "rename it");
         assert!(explained.source().is_none());
 
         let unknown = Error::CommitUnknown { consumer: "shop", source: sqlx::Error::WorkerCrashed };
+        assert!(unknown.to_string().ends_with(&sqlx::Error::WorkerCrashed.to_string()), "{unknown}");
         assert!(matches!(unknown.source().unwrap().downcast_ref(), Some(sqlx::Error::WorkerCrashed)));
     }
 

@@ -6,6 +6,7 @@ use idempotent_runtime::Error;
 use servers::Server;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, MySqlConnection, MySqlPool};
 
+use crate::only_servers::commit_unknown::reported_cause;
 use crate::suite::harness::{World, deliver_to, drop_after, record};
 
 /// A global read lock blocks the COMMIT until it is killed.
@@ -40,6 +41,19 @@ async fn killed_commit_returns_commit_unknown() {
     }
     let effects: i64 = sqlx::query_scalar("SELECT count(*) FROM effects").fetch_one(&pool).await.unwrap();
     assert_eq!(effects, 2);
+}
+
+/// `fetch_one` returns at the first row, so the error of the second takes the place of the commit's reply.
+#[tokio::test]
+async fn an_unread_violation_is_reported_as_the_cause() {
+    let world = World::new().await;
+    world.run("CREATE TABLE t (n int, CONSTRAINT positive CHECK (n > 0))").await;
+    let delivery = deliver_to(&world.pool, "m", async |tx| {
+        sqlx::query("INSERT INTO t VALUES (1), (0) RETURNING n").fetch_one(&mut **tx).await.map(drop)
+    });
+    let cause = reported_cause(delivery).await;
+    assert!(cause.contains("4025") && cause.contains("positive"), "{cause}");
+    assert_eq!((world.number("SELECT count(*) FROM t").await, world.claims().await), (0, 0));
 }
 
 /// After the handler cancels an operation halfway, sqlx matches each reply to the following request.

@@ -1,7 +1,7 @@
 //! A lost reply to COMMIT returns `CommitUnknown`, which a redelivery resolves.
 
-use idempotent_runtime::{Claim, Disposition, Error, deliver_batch};
-use servers::{Cut, FrozenClock, Proxy};
+use idempotent_runtime::{Claim, Disposition, Error, Outcome, deliver_batch, http_status, is_transient};
+use servers::{Cut, FrozenClock, Proxy, log};
 use sqlx::pool::PoolOptions;
 use tokio::time::resume;
 
@@ -24,6 +24,31 @@ async fn redelivery_resolves_a_lost_commit_reply() {
         assert_eq!(deliver().await.unwrap().is_duplicate(), committed);
     }
     assert_eq!((world.effects().await, world.claims().await), (2, 2));
+}
+
+/// Asserts that a delivery ends in `CommitUnknown`, and that each report of the error shows its cause. Returns the cause.
+pub(crate) async fn reported_cause(delivery: impl Future<Output = sqlx::Result<Outcome<()>>>) -> String {
+    log::start();
+    let error = delivery.await.unwrap_err();
+    assert_eq!((is_transient(&error), Disposition::of(&error), http_status(&error)), (true, Disposition::Retry, 503));
+    let Some(Error::CommitUnknown { source, .. }) = Error::find(&error) else { panic!("{error}") };
+    let cause = source.to_string();
+
+    assert!(error.to_string().ends_with(&cause), "{error}");
+    let chain = format!("{:#}", anyhow::Error::from(error).context("granting credit"));
+    assert!(chain.ends_with(&cause), "{chain}");
+    assert!(log::has_line(&["delivery failed", &cause]), "{}", log::text());
+    cause
+}
+
+#[tokio::test]
+async fn a_cut_connection_is_reported_as_the_cause() {
+    let world = World::new().await;
+    let proxy = Proxy::start(world.database.url()).await;
+    let pool = PoolOptions::new().max_connections(1).connect(proxy.url()).await.unwrap();
+    proxy.cut(Cut::After("COMMIT"));
+    let cause = reported_cause(deliver_to(&pool, "m", async |tx| record(tx, "m").await)).await;
+    assert!(cause.starts_with("error communicating with database"), "{cause}");
 }
 
 /// The messages of a shared commit have no results of their own, so that is an outage.

@@ -52,6 +52,23 @@ async fn a_role_needs_grants_only_if_it_makes_the_claim() {
 }
 
 #[tokio::test]
+async fn a_role_reaches_other_tenants_claims_only_with_the_grant() {
+    let db = Fixture::new().await;
+    db.execute(&recipe("tenants", "Row-level security", 0)).await;
+    db.execute(&recipe("tenants", "Switch roles", 0)).await;
+    invoice_as_tenant(&db.app, "a", "order-1").await.unwrap();
+
+    let take_values_as_b = async || {
+        let mut tx = begin_for_tenant(&db.app, "b").await?;
+        sqlx::query("SET LOCAL ROLE tenant_user").execute(&mut *tx).await?;
+        sqlx::query_scalar::<_, String>("DELETE FROM processed_messages RETURNING value").fetch_all(&mut *tx).await
+    };
+    assert!(take_values_as_b().await.unwrap_err().to_string().contains("permission denied"));
+    db.execute(&recipe("tenants", "Switch roles", 1)).await;
+    assert_eq!(take_values_as_b().await.unwrap(), ["1"]);
+}
+
+#[tokio::test]
 async fn each_schema_keeps_and_purges_its_own_claims() {
     let grant_schema = recipe("tenants", "Tables in each schema", 0);
     let db = Fixture::new().await;

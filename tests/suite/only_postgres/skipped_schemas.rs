@@ -1,6 +1,6 @@
 //! `migrate` warns if PostgreSQL leaves a schema out of `search_path` ahead of the tables.
 
-use idempotent_runtime::{migrate, migrate_in};
+use idempotent_runtime::{migrate, migrate_in, purge};
 use servers::{Database, log};
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _, PgPool};
@@ -158,6 +158,29 @@ async fn the_accounts_own_schema_is_reported_if_it_exists_without_usage() {
     service.run(&format!(r#"GRANT USAGE ON SCHEMA "{account}" TO "{account}""#)).await;
     assert_eq!(reported(r#""$user", missing, public"#).await, [""; 0]);
     assert_eq!(reported(r#"missing, "$user", public"#).await, [r#"["missing"]"#]);
+}
+
+#[tokio::test]
+async fn a_table_called_name_does_not_disturb_the_check() {
+    let service = Service::new().await;
+    service.run("CREATE TABLE name (id int)").await;
+    service.assert_skips("missing,public,pg_catalog", &["missing"]).await;
+}
+
+#[tokio::test]
+async fn a_name_that_postgres_truncates_within_a_character_is_reported() {
+    let service = Service::new().await;
+    let database = format!("ascii_{:x}", fastrand::u64(..));
+    service.run(&format!("CREATE DATABASE {database} TEMPLATE template0 ENCODING 'SQL_ASCII' LOCALE 'C'")).await;
+    let options = (*service.owner.connect_options()).clone().database(&database);
+    let path = format!("{},public", "\u{e9}".repeat(32));
+    let pool = PgPool::connect_with(options.options([("search_path", path)])).await.unwrap();
+    migrate_in(&pool, "public").await.unwrap();
+
+    log::start();
+    migrate(&pool).await.unwrap();
+    assert_eq!(reported_lists(), [format!("{:?}", [r"\303\251".repeat(31) + r"\303"])]);
+    purge(&pool).await.unwrap();
 }
 
 #[tokio::test]

@@ -32,12 +32,15 @@ impl Schema for Postgres {
     // - No function lists the schemas that PostgreSQL leaves out of `search_path`, so `path` splits the setting as the server
     //   does. The "C" collation limits white space and case folding to ASCII, and the cast to `name` truncates a long name.
     // - Some entries of the path need not name a schema. `\$user` is how Supabase spells its first.
+    // - In a SQL_ASCII database, a truncated name can end within a character. Unless it is escaped, that fails the query.
     const DESCRIBE_TABLES: &str = r#"
         WITH path AS (
             SELECT ordinal, entry, CASE entry WHEN '$user' THEN current_role ELSE entry END AS schema_name
             FROM regexp_matches(current_setting('search_path') COLLATE "C", $$"((?:[^"]|"")*)"|([^",\s][^,\s]*)$$, 'g')
                 WITH ORDINALITY AS matches (parts, ordinal)
-            CROSS JOIN LATERAL (SELECT coalesce(replace(parts[1], '""', '"'), lower(parts[2]))::name) AS entries (entry)
+            CROSS JOIN LATERAL (
+                SELECT coalesce(replace(parts[1], '""', '"'), lower(parts[2]))::pg_catalog.name
+            ) AS entries (entry)
         )
         SELECT relname, property, value
         FROM pg_class AS class
@@ -80,12 +83,14 @@ impl Schema for Postgres {
             UNION ALL
             SELECT 'current_schema', current_schema()::text WHERE nspname <> current_schema()
             UNION ALL
-            SELECT 'skipped_schema', schema_name::text
+            SELECT 'skipped_schema', CASE current_setting('server_encoding')
+                WHEN 'SQL_ASCII' THEN encode(convert_to(schema_name, 'SQL_ASCII'), 'escape')
+                ELSE schema_name::text END
             FROM path
             WHERE ordinal < (SELECT min(ordinal) FROM path WHERE schema_name = namespace.nspname)
-                AND NOT coalesce(
-                    (SELECT has_schema_privilege(oid, 'USAGE') FROM pg_namespace WHERE nspname = schema_name),
-                    entry IN ('$user', $$\$user$$, 'pg_temp', ''))
+                AND schema_name <> ALL (current_schemas(false))
+                AND (entry NOT IN ('$user', $$\$user$$, 'pg_temp', '')
+                    OR (SELECT true FROM pg_namespace WHERE nspname = schema_name))
         ) AS properties (property, value)
         WHERE class.oid IN (to_regclass('processed_messages'), to_regclass('processed_messages_positions'))"#;
 

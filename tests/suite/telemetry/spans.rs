@@ -101,10 +101,10 @@ async fn the_count_of_a_batch_is_a_signed_integer() {
 }
 
 #[test]
-fn an_error_chain_shows_the_cause_once() {
+fn a_returned_error_shows_its_cause_once() {
     let cause = || sqlx::Error::Protocol("the cause".to_owned());
     for error in [Error::NotMigrated { source: cause() }, Error::CommitUnknown { consumer: "tests", source: cause() }] {
-        let text = format!("{:#}", anyhow::Error::from(error));
+        let text = sqlx::Error::from(error).to_string();
         assert_eq!(text.matches("the cause").count(), 1, "{text}");
     }
 }

@@ -38,7 +38,10 @@ async fn add(tx: &mut Tx<'_>, account: usize, cents: i64) -> sqlx::Result<()> {
 }
 
 async fn bank() -> World {
-    let world = World::new().await;
+    with_accounts(World::new().await).await
+}
+
+async fn with_accounts(world: World) -> World {
     let accounts: Vec<_> = (0..ACCOUNTS).map(|id| format!("({id}, 0)")).collect();
     world.run("CREATE TABLE accounts (id int PRIMARY KEY, cents bigint)").await;
     world.run(&format!("INSERT INTO accounts VALUES {}", accounts.join(", "))).await;
@@ -52,7 +55,8 @@ fn random_transfers(count: usize) -> Vec<Transfer> {
 
 /// Gives each queue a worker, and asserts that no delivery fails and that each of `transfers` takes effect once.
 async fn assert_workers_finish(transfers: &[Transfer], queues: Vec<&[Transfer]>) {
-    let world = bank().await;
+    // Behind PgBouncer, a server connection that opened before the limit was first set would not have it.
+    let world = with_accounts(World::with(beginning_with(crate::SET_LIMIT)).await).await;
     let workers = queues.into_iter().map(async |queue| {
         // A pool of its own, as in another process.
         let options = beginning_with(crate::SET_LIMIT).max_connections(1);

@@ -3,7 +3,8 @@
 use std::error::Error as StdError;
 use std::io;
 
-use idempotent_runtime::{http_status, is_transient};
+use idempotent_runtime::{Disposition, Error, Outcome, http_status, is_transient};
+use servers::log;
 use sqlx::{AssertSqlSafe, Executor as _};
 
 use crate::Db;
@@ -39,6 +40,22 @@ pub(crate) async fn assert_classified(transient: bool, status: u16, mut fail: im
         let error = wrap(error);
         assert_eq!((is_transient(&*error), http_status(&*error)), (transient, status), "{text}");
     }
+}
+
+/// Asserts that a delivery ends in `CommitUnknown`, and that each report of the error shows its cause. Returns the cause.
+#[allow(dead_code, reason = "SQLite cannot lose the reply to a commit")]
+pub(crate) async fn reported_cause(delivery: impl Future<Output = sqlx::Result<Outcome<()>>>) -> String {
+    log::start();
+    let error = delivery.await.unwrap_err();
+    assert_eq!((is_transient(&error), Disposition::of(&error), http_status(&error)), (true, Disposition::Retry, 503));
+    let Some(Error::CommitUnknown { source, .. }) = Error::find(&error) else { panic!("{error}") };
+    let cause = source.to_string();
+
+    assert!(error.to_string().ends_with(&cause), "{error}");
+    let chain = format!("{:#}", anyhow::Error::from(error).context("granting credit"));
+    assert!(chain.ends_with(&cause), "{chain}");
+    assert!(log::has_line(&["delivery failed", &cause]), "{}", log::text());
+    cause
 }
 
 /// Returns the error of a handler that runs one statement.

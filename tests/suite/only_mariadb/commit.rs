@@ -6,7 +6,7 @@ use idempotent_runtime::Error;
 use servers::Server;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, MySqlConnection, MySqlPool};
 
-use crate::only_servers::commit_unknown::reported_cause;
+use crate::suite::harness::wrappers::reported_cause;
 use crate::suite::harness::{World, deliver_to, drop_after, record};
 
 /// A global read lock blocks the COMMIT until it is killed.

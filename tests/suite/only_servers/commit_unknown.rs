@@ -1,12 +1,13 @@
 //! A lost reply to COMMIT returns `CommitUnknown`, which a redelivery resolves.
 
-use idempotent_runtime::{Claim, Disposition, Error, Outcome, deliver_batch, http_status, is_transient};
-use servers::{Cut, FrozenClock, Proxy, log};
+use idempotent_runtime::{Claim, Disposition, Error, deliver_batch};
+use servers::{Cut, FrozenClock, Proxy};
 use sqlx::pool::PoolOptions;
 use tokio::time::resume;
 
 use crate::Db;
 use crate::suite::harness::results::labels;
+use crate::suite::harness::wrappers::reported_cause;
 use crate::suite::harness::{World, deliver_to, record};
 
 #[tokio::test]
@@ -24,21 +25,6 @@ async fn redelivery_resolves_a_lost_commit_reply() {
         assert_eq!(deliver().await.unwrap().is_duplicate(), committed);
     }
     assert_eq!((world.effects().await, world.claims().await), (2, 2));
-}
-
-/// Asserts that a delivery ends in `CommitUnknown`, and that each report of the error shows its cause. Returns the cause.
-pub(crate) async fn reported_cause(delivery: impl Future<Output = sqlx::Result<Outcome<()>>>) -> String {
-    log::start();
-    let error = delivery.await.unwrap_err();
-    assert_eq!((is_transient(&error), Disposition::of(&error), http_status(&error)), (true, Disposition::Retry, 503));
-    let Some(Error::CommitUnknown { source, .. }) = Error::find(&error) else { panic!("{error}") };
-    let cause = source.to_string();
-
-    assert!(error.to_string().ends_with(&cause), "{error}");
-    let chain = format!("{:#}", anyhow::Error::from(error).context("granting credit"));
-    assert!(chain.ends_with(&cause), "{chain}");
-    assert!(log::has_line(&["delivery failed", &cause]), "{}", log::text());
-    cause
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ mod batch_stalls;
 mod batch_time_limit;
 mod cancellation;
 mod claim_insert_concurrency;
-pub(crate) mod commit_unknown;
+mod commit_unknown;
 mod contention;
 mod cut_commits;
 mod join_outages;

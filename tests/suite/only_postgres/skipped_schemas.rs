@@ -161,10 +161,10 @@ async fn the_accounts_own_schema_is_reported_if_it_exists_without_usage() {
 }
 
 #[tokio::test]
-async fn a_table_called_name_does_not_disturb_the_check() {
+async fn objects_that_hide_those_of_the_catalog_do_not_disturb_the_check() {
     let service = Service::new().await;
-    service.run("CREATE TABLE name (id int)").await;
-    service.assert_skips("missing,public,pg_catalog", &["missing"]).await;
+    service.run(r#"CREATE TABLE name (id int); CREATE COLLATION "C" (locale = 'C.utf8')"#).await;
+    service.assert_skips("\u{c9}T\u{c9},public,pg_catalog", &["\u{c9}t\u{c9}"]).await;
 }
 
 #[tokio::test]

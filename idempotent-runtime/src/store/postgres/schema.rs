@@ -36,8 +36,9 @@ impl Schema for Postgres {
     const DESCRIBE_TABLES: &str = r#"
         WITH path AS (
             SELECT ordinal, entry, CASE entry WHEN '$user' THEN current_role ELSE entry END AS schema_name
-            FROM regexp_matches(current_setting('search_path') COLLATE "C", $$"((?:[^"]|"")*)"|([^",\s][^,\s]*)$$, 'g')
-                WITH ORDINALITY AS matches (parts, ordinal)
+            FROM regexp_matches(
+                current_setting('search_path') COLLATE pg_catalog."C", $$"((?:[^"]|"")*)"|([^",\s][^,\s]*)$$, 'g'
+            ) WITH ORDINALITY AS matches (parts, ordinal)
             CROSS JOIN LATERAL (
                 SELECT coalesce(replace(parts[1], '""', '"'), lower(parts[2]))::pg_catalog.name
             ) AS entries (entry)

@@ -176,7 +176,8 @@ async fn try_migrate<DB: Database>(pool: &Pool<DB>, schema: Option<&str>) -> sql
              name is wrong or needs double quotes, the schema is missing, or this account lacks `USAGE` on it. If this \
              service has had claims in the intended schema, its old messages will run again: stop it, restore that \
              schema if it was lost, and follow \"New tables hide the old ones\" in the runbook, \
-             `idempotent_runtime::guide::operating`. Remove the name from the path only if nothing needs that schema"
+             `idempotent_runtime::guide::operating`. Remove the name from the path only if nothing needs that schema. \
+             Even if the service has never used that schema, switching to it without the runbook's steps can repeat messages"
         );
     }
     for defect in tables.claims.defects.iter().chain(&tables.positions.defects) {

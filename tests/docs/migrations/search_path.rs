@@ -115,6 +115,29 @@ async fn a_path_with_every_current_schema_keeps_the_claims_and_an_extensions_ope
     assert!(unquoted.execute("SELECT FROM processed_messages").await.is_err());
 }
 
+/// The warning about a schema that the path leaves out, for a service whose path has lacked the quotes from its first start.
+#[tokio::test]
+async fn a_corrected_path_repeats_messages_unless_their_claims_are_copied() {
+    for (is_copied, outcome) in [(false, Outcome::Processed(10)), (true, Outcome::Duplicate)] {
+        let database = Database::postgres().await;
+        let unquoted = connect(&database, "Billing,public").await;
+        unquoted.execute(WALLETS).await.unwrap();
+        migrate(&unquoted).await.unwrap();
+        migrate_in(&unquoted, "Billing").await.unwrap();
+        assert_eq!(credit(&unquoted, "old").await, Outcome::Processed(5));
+
+        if is_copied {
+            let copy = recipe("operating", "New tables hide the old ones", 2)
+                .replace("billing.credit", "wallets.credit")
+                .replace("billing.", r#""Billing"."#);
+            unquoted.execute(AssertSqlSafe(copy)).await.unwrap();
+        }
+        let quoted = connect(&database, r#""Billing",public"#).await;
+        migrate(&quoted).await.unwrap();
+        assert_eq!(credit(&quoted, "old").await, outcome);
+    }
+}
+
 /// Step 4 of "Move a tenant to its own schema".
 #[tokio::test]
 async fn a_move_keeps_the_services_rows_only_if_its_tables_and_migrations_move_too() {

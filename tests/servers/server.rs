@@ -91,7 +91,12 @@ impl Server {
 
     /// Like [`pgbouncer`](Self::pgbouncer), with another limit.
     pub async fn pgbouncer_with(database: &Database, connections: u32) -> Self {
-        let mut url = Url::parse(database.direct_url()).expect("a URL");
+        Self::pgbouncer_in_front_of(database.direct_url(), connections).await
+    }
+
+    /// Like [`pgbouncer_with`](Self::pgbouncer_with), for the server or proxy at this URL.
+    pub async fn pgbouncer_in_front_of(url: &str, connections: u32) -> Self {
+        let mut url = Url::parse(url).expect("a URL");
         // Before version 1.21, PgBouncer leaks named prepared statements between clients. `tests/engines` has a newer one.
         if !Database::is_pooled() {
             url.query_pairs_mut().append_pair("statement-cache-capacity", "0");

@@ -221,7 +221,7 @@ impl<'p, DB: BatchStore> Attempts<'p, DB> {
         }
         match class {
             ErrorClass::ReadOnly => self.read_only_retries -= 1,
-            ErrorClass::Unknown => self.pacer.pause(self.pool, self.start.elapsed()).await,
+            ErrorClass::Unknown => self.pacer.pause(self.pool, self.start).await,
             _ => back_off(self.start.elapsed()).await,
         }
         Ok(Next::Retry)

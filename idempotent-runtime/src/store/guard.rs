@@ -139,6 +139,6 @@ pub(crate) async fn read<DB: Store, T>(
             Err(error) if start.elapsed() <= RETRY_TIMEOUT && guard.is_dead(&error).await => drop(guard),
             result => return guard.finish(result).await,
         }
-        pacer.pause(pool, start.elapsed()).await;
+        pacer.pause(pool, start).await;
     }
 }

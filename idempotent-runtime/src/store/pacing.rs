@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use sqlx::{Database, Pool};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// Pauses between two attempts. The pause grows with the time that has already passed.
 pub(crate) async fn back_off(elapsed: Duration) {
@@ -25,13 +25,17 @@ impl DeadConnectionPacer {
         Self { untried: usize::MAX }
     }
 
-    /// Waits until the call may try another connection. Release the dead one first.
-    pub(crate) async fn pause<DB: Database>(&mut self, pool: &Pool<DB>, elapsed: Duration) {
+    /// Waits until the call that began at `start` may try another connection. Release the dead one first.
+    pub(crate) async fn pause<DB: Database>(&mut self, pool: &Pool<DB>, start: Instant) {
         self.untried = self.untried.min(pool.num_idle());
         if self.untried > 0 {
             self.untried -= 1;
-        } else {
-            back_off(elapsed).await;
+            return;
+        }
+        back_off(start.elapsed()).await;
+        // With a minimum, an attempt can cost two logins: one to restore it, and one if that connection fails its test.
+        if pool.options().get_min_connections() > 0 {
+            back_off(start.elapsed()).await;
         }
     }
 }

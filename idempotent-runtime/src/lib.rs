@@ -149,6 +149,8 @@ pub use api::migrate::migrate;
 pub use api::migrate::migrate_in;
 pub use api::position::{position, position_of};
 pub use api::purge::{purge, purge_every};
+#[cfg(feature = "postgres")]
+pub use api::purge_in::purge_in;
 #[cfg(feature = "replay")]
 pub use api::replay::{replay, replay_batch};
 pub use catalog::{Catalog, catalog};

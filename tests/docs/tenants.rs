@@ -1,6 +1,6 @@
 //! The recipes of the tenants page.
 
-use crate::fixture::{Fixture, app_url, recipe};
+use crate::fixture::{Fixture, recipe};
 
 include_page!("tenants");
 
@@ -86,7 +86,7 @@ async fn each_schema_keeps_and_purges_its_own_claims() {
         db.execute(&format!("UPDATE {quoted}.processed_messages SET expires_at = '2020-01-01'")).await;
     }
 
-    assert_eq!(purge_schema(&app_url(db.database.url()), "Tenant B".to_owned()).await.unwrap(), 1);
+    assert_eq!(idempotent_runtime::purge_in(&db.app, "Tenant B").await.unwrap(), 1);
     assert_eq!(db.count("tenant_a.processed_messages").await, 1);
     assert_eq!(db.count("public.processed_messages").await, 0);
 }

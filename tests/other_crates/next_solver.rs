@@ -107,6 +107,7 @@ fn calls_nest_as_deeply_as_hand_written_sqlx() {
         calls.extend(BATCH_CALLS.map(|call| (call, depth - 2)));
         if database == "Postgres" {
             calls.push((r#"migrate_in(pool, "")"#, depth));
+            calls.push((r#"purge_in(pool, "")"#, depth));
         }
         calls.retain(|(call, depth)| !compiles(&project, database, call, *depth));
         overflows.extend(calls.iter().map(|(call, depth)| format!("{database}: {call} behind {depth} functions")));

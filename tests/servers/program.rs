@@ -88,6 +88,7 @@ listen_port = $port
 unix_socket_dir =
 auth_type = md5
 auth_file = accounts
+admin_users = $user
 pool_mode = transaction
 server_round_robin = 1
 max_client_conn = 300

@@ -122,6 +122,12 @@ pub async fn migrate<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
 /// is reserved (`$user`, `pg_*`). Otherwise it fails as [`migrate`] does.
 #[cfg(feature = "postgres")]
 pub async fn migrate_in(pool: &sqlx::PgPool, schema: &str) -> sqlx::Result<()> {
+    check_schema_name(schema)?;
+    migrate_with_retries(pool, Some(schema)).await
+}
+
+#[cfg(feature = "postgres")]
+pub(super) fn check_schema_name(schema: &str) -> sqlx::Result<()> {
     // PostgreSQL truncates longer names, which could give two tenants one schema.
     let problem = if !(1..=63).contains(&schema.len()) {
         "it must be 1 to 63 bytes long"
@@ -130,7 +136,7 @@ pub async fn migrate_in(pool: &sqlx::PgPool, schema: &str) -> sqlx::Result<()> {
     } else if schema == "$user" || schema.starts_with("pg_") {
         "PostgreSQL reserves it"
     } else {
-        return migrate_with_retries(pool, Some(schema)).await;
+        return Ok(());
     };
     Err(sqlx::Error::InvalidArgument(format!("invalid schema name {schema:?}: {problem}")))
 }

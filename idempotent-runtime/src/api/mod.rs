@@ -10,6 +10,8 @@ pub(crate) mod migrate;
 pub(crate) mod position;
 pub(crate) mod process;
 pub(crate) mod purge;
+#[cfg(feature = "postgres")]
+pub(crate) mod purge_in;
 mod renames;
 #[cfg(feature = "replay")]
 pub(crate) mod replay;

@@ -38,12 +38,21 @@ pub async fn purge<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<u64> {
     let mut guard = ConnectionGuard::acquire(pool).await?;
     let tables = with_timeout(Tables::inspect::<DB>(guard.connection())).await?;
     tables.claims.require_current()?;
+    delete_expired(pool, guard, None).await
+}
 
+/// Deletes batches until one is empty. The first uses the connection of `guard`.
+pub(super) async fn delete_expired<DB: Database>(
+    pool: &Pool<DB>,
+    mut guard: ConnectionGuard<DB>,
+    schema: Option<&str>,
+) -> sqlx::Result<u64> {
     let mut purged = 0;
     let mut cursor = PurgeCursor::new();
     loop {
         let start = Instant::now();
-        match delete_batch(guard, &mut cursor).await {
+        let deleted = with_timeout(DB::purge_batch(guard.connection(), schema, &mut cursor)).await;
+        match guard.finish(deleted).await {
             Ok(0) => return Ok(purged),
             Ok(deleted) => purged += deleted,
             // Another node of a cluster has purged the same claims.
@@ -54,11 +63,6 @@ pub async fn purge<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<u64> {
         sleep(start.elapsed().min(MAX_PAUSE)).await;
         guard = ConnectionGuard::acquire(pool).await?;
     }
-}
-
-async fn delete_batch<DB: Database>(mut guard: ConnectionGuard<DB>, cursor: &mut PurgeCursor) -> sqlx::Result<u64> {
-    let deleted = with_timeout(DB::purge_batch(guard.connection(), cursor)).await;
-    guard.finish(deleted).await
 }
 
 /// Calls [`purge`] at an interval, until the pool is closed.

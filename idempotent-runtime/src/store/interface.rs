@@ -227,7 +227,13 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
     ) -> impl Reply<Option<StoredPosition>>;
 
     /// Deletes the next batch of expired claims in a transaction of its own, moves the cursor, and returns their number.
-    fn purge_batch(connection: &mut Self::Connection, cursor: &mut PurgeCursor) -> impl Reply<u64>;
+    ///
+    /// With a `schema`, table names resolve in that schema alone for this batch. Only PostgreSQL has schemas.
+    fn purge_batch(
+        connection: &mut Self::Connection,
+        schema: Option<&str>,
+        cursor: &mut PurgeCursor,
+    ) -> impl Reply<u64>;
 
     /// Reads the database's clock, in microseconds since 1970.
     fn now(connection: &mut Self::Connection) -> impl Reply<i64>;

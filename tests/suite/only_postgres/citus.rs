@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use idempotent_runtime::{Error, Outcome, deliver, idempotent, migrate, position, purge};
+use idempotent_runtime::{Error, Outcome, deliver, idempotent, migrate, position, purge, purge_in};
 use sqlx::PgTransaction;
 use tokio::time::timeout;
 
+use super::purge_in::{add_tenant, claims};
 use crate::suite::harness::{World, beginning_with, claim};
 
 const TENANTS: i64 = 12;
@@ -89,6 +90,22 @@ async fn batch_and_purge_span_workers() {
     world.run("UPDATE processed_messages SET expires_at = '2001-01-01' WHERE sender <> '0'").await;
     assert_eq!(purge(&world.pool).await.unwrap(), 10);
     assert_eq!(world.claims().await, 1);
+}
+
+#[tokio::test]
+#[ignore = "needs a Citus cluster: `tests/engines URL`"]
+async fn purge_in_spans_workers_with_and_without_set_propagation() {
+    for setting in ["SET citus.propagate_set_commands = none", "SET citus.propagate_set_commands = local"] {
+        let world = World::with(beginning_with(setting)).await;
+        add_tenant(&world, "public", 3).await;
+        add_tenant(&world, "Tenant A", 1200).await;
+        let table = r#""Tenant A".processed_messages"#;
+        world.run(&format!("UPDATE {table} SET sender = key")).await;
+        world.run(&format!("SELECT create_distributed_table('{table}', 'sender', shard_count => 4)")).await;
+
+        assert_eq!(purge_in(&world.pool, "Tenant A").await.unwrap(), 1200, "{setting}");
+        assert_eq!((claims(&world, "Tenant A").await, claims(&world, "public").await), (1, 4), "{setting}");
+    }
 }
 
 #[tokio::test]

@@ -14,6 +14,7 @@ mod partitions;
 mod pgbouncer;
 mod pooler_errors;
 mod pooler_outage;
+mod purge_in;
 mod renamed_savepoints;
 mod restarted;
 mod schemas;

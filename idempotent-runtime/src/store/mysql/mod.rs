@@ -218,7 +218,11 @@ impl Store for MySql {
         Ok(query.fetch_optional(connection).await?.map(StoredPosition::new))
     }
 
-    async fn purge_batch(connection: &mut MySqlConnection, cursor: &mut PurgeCursor) -> sqlx::Result<u64> {
+    async fn purge_batch(
+        connection: &mut MySqlConnection,
+        _schema: Option<&str>,
+        cursor: &mut PurgeCursor,
+    ) -> sqlx::Result<u64> {
         read_batch(&fetch_text::<Self>(connection, &sql::purge(cursor)).await?, cursor)
     }
 

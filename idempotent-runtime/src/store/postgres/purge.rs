@@ -13,10 +13,15 @@ use crate::store::request::fetch_text;
 /// The settings rule out plans that would read far more than the batch. With outdated statistics, the planner would sort
 /// all expired claims, or compare each row of the batch with every other. It would also scan small partitions in full.
 /// If the index is missing, a scan and a sort are unavoidable, and their inflated cost must not start the JIT compiler.
-pub(super) async fn delete_batch(connection: &mut PgConnection, cursor: &mut PurgeCursor) -> sqlx::Result<u64> {
+pub(super) async fn delete_batch(
+    connection: &mut PgConnection,
+    schema: Option<&str>,
+    cursor: &mut PurgeCursor,
+) -> sqlx::Result<u64> {
+    let set_path = set_path(schema);
     let (is_expired, limit) = (is_expired(cursor), cursor.limit);
     let sql = format!(
-        "BEGIN ISOLATION LEVEL READ COMMITTED;
+        "BEGIN ISOLATION LEVEL READ COMMITTED;{set_path}
         SET LOCAL enable_seqscan = off;
         SET LOCAL enable_sort = off;
         SET LOCAL enable_nestloop = off;
@@ -44,14 +49,17 @@ pub(super) async fn delete_batch(connection: &mut PgConnection, cursor: &mut Pur
 /// The `DELETE` checks the expiry again, in case another purge deleted a claim and its key was claimed again.
 pub(super) async fn delete_batch_on_citus(
     connection: &mut PgConnection,
+    schema: Option<&str>,
     cursor: &mut PurgeCursor,
 ) -> sqlx::Result<u64> {
     /// Orders claims with the same expiry. Unlike the key itself, a number can be written into the next statement.
     const TIEBREAK: &str = "hashtext(consumer || sender || key)";
 
+    let set_path = set_path(schema);
     let (is_expired, limit) = (is_expired(cursor), cursor.limit);
+    // The statements of one request share a transaction, so the path needs no `BEGIN` here.
     let find_last = format!(
-        "SELECT to_json(expires_at) #>> '{{}}', tiebreak FROM (
+        "{set_path}SELECT to_json(expires_at) #>> '{{}}', tiebreak FROM (
             SELECT expires_at, {TIEBREAK} AS tiebreak FROM processed_messages
             WHERE {is_expired}
             ORDER BY expires_at, tiebreak LIMIT {limit}
@@ -62,7 +70,7 @@ pub(super) async fn delete_batch_on_citus(
     let [last_expiry, last_tiebreak] = &last_claim[..] else { return Ok(0) };
 
     let delete = format!(
-        "BEGIN ISOLATION LEVEL READ COMMITTED;
+        "BEGIN ISOLATION LEVEL READ COMMITTED;{set_path}
         DELETE FROM processed_messages
         WHERE {is_expired}
             AND expires_at <= '{last_expiry}'
@@ -72,6 +80,17 @@ pub(super) async fn delete_batch_on_citus(
     let deleted = connection.execute(AssertSqlSafe(delete)).await?.rows_affected();
     cursor.advance(last_expiry);
     Ok(deleted)
+}
+
+/// Returns the statement, if any, that selects `schema` until the transaction ends. It adds no row to the reply.
+///
+/// Qualifying the table's name would not be enough, because its triggers find their own tables through the path.
+/// `SET LOCAL` would fail with `citus.propagate_set_commands`, where Citus sends the whole request on to its workers.
+fn set_path(schema: Option<&str>) -> String {
+    let Some(schema) = schema else { return String::new() };
+    // A request of several statements has no parameters. An `E` string does not depend on `standard_conforming_strings`.
+    let name = schema.replace('\\', r"\\").replace('\'', "''");
+    format!("SELECT WHERE set_config('search_path', quote_ident(E'{name}'), true) IS NULL;")
 }
 
 /// Returns the condition for the expired claims that the purge has not passed yet.

@@ -180,7 +180,11 @@ impl Store for Sqlite {
     }
 
     /// Needs no cursor: a deleted claim leaves the index at once, and a reader keeps its own version of the page.
-    async fn purge_batch(connection: &mut SqliteConnection, _cursor: &mut PurgeCursor) -> sqlx::Result<u64> {
+    async fn purge_batch(
+        connection: &mut SqliteConnection,
+        _schema: Option<&str>,
+        _cursor: &mut PurgeCursor,
+    ) -> sqlx::Result<u64> {
         Ok(sqlx::raw_sql(sql::PURGE).execute(connection).await?.rows_affected())
     }
 

@@ -1,0 +1,88 @@
+//! `purge_in` deletes the expired claims of its schema, and no others.
+
+use futures_util::future::try_join_all;
+use idempotent_runtime::purge_in;
+
+use super::{add_tenant, claims, on_delete};
+use crate::suite::harness::{World, beginning_with};
+
+#[tokio::test]
+async fn every_batch_stays_in_the_schema() {
+    let world = World::new().await;
+    for (schema, expired) in [("public", 3), ("tenant", 1700), ("other", 1700)] {
+        add_tenant(&world, schema, expired).await;
+    }
+    assert_eq!(purge_in(&world.pool, "tenant").await.unwrap(), 1700);
+    for (schema, left) in [("public", 4), ("tenant", 1), ("other", 1701)] {
+        assert_eq!(claims(&world, schema).await, left, "{schema}");
+    }
+}
+
+#[tokio::test]
+async fn concurrent_purges_of_two_schemas_share_a_pool() {
+    let world = World::new().await;
+    for schema in ["public", "a", "b"] {
+        add_tenant(&world, schema, 3000).await;
+    }
+    let purges = ["a", "b"].repeat(8).into_iter().map(|schema| purge_in(&world.pool, schema));
+    assert_eq!(try_join_all(purges).await.unwrap().iter().sum::<u64>(), 6000);
+    for (schema, left) in [("public", 3001), ("a", 1), ("b", 1)] {
+        assert_eq!(claims(&world, schema).await, left, "{schema}");
+    }
+}
+
+#[tokio::test]
+async fn a_name_is_taken_exactly() {
+    let longest = "\"".repeat(63);
+    let schemas = [
+        "A",
+        "a, public",
+        "\"a\"",
+        " a",
+        "a\";\n--",
+        "o'a\\",
+        r"\'\141",
+        "$$ $1",
+        "default",
+        "Zo\u{eb}",
+        &longest,
+        "a",
+        "public",
+    ];
+    for setting in ["SET standard_conforming_strings = on", "SET standard_conforming_strings = off"] {
+        let world = World::with(beginning_with(setting)).await;
+        for schema in schemas {
+            add_tenant(&world, schema, 2).await;
+        }
+        for schema in schemas {
+            assert_eq!(purge_in(&world.pool, schema).await.expect(schema), 2, "{schema}");
+            assert_eq!(claims(&world, schema).await, 1, "{schema}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_partitioned_table_keeps_its_live_claim() {
+    let world = World::new().await;
+    let partitions = "
+        CREATE SCHEMA tenant;
+        CREATE TABLE tenant.processed_messages (LIKE processed_messages INCLUDING ALL) PARTITION BY LIST (key);
+        CREATE TABLE tenant.first PARTITION OF tenant.processed_messages FOR VALUES IN ('live', 'old1');
+        CREATE TABLE tenant.second PARTITION OF tenant.processed_messages DEFAULT";
+    world.run(partitions).await;
+    add_tenant(&world, "tenant", 700).await;
+
+    assert_eq!(purge_in(&world.pool, "tenant").await.unwrap(), 700);
+    assert_eq!(world.number("SELECT count(*) FROM tenant.first WHERE key = 'live'").await, 1);
+}
+
+#[tokio::test]
+async fn a_delete_trigger_writes_to_the_tenants_table() {
+    let world = World::new().await;
+    add_tenant(&world, "tenant", 700).await;
+    world.run("CREATE TABLE tenant.effects (LIKE effects)").await;
+    on_delete(&world, "INSERT INTO effects VALUES (OLD.key)").await;
+
+    assert_eq!(purge_in(&world.pool, "tenant").await.unwrap(), 700);
+    assert_eq!((world.number("SELECT count(*) FROM tenant.effects").await, world.effects().await), (700, 0));
+}

@@ -4,6 +4,8 @@
 //! DATABASE_URL=postgres://… cargo run -p jobs -- 2026-10
 //! ```
 //!
+//! Do not connect it through a pooler in transaction mode, where its next start can hang on a session's lock.
+//!
 //! `MAX_ATTEMPTS` and `RETRY_DELAY_MS` tune the retries. Dead letters stay in `apalis.jobs` with the status `Killed`
 //! and their error in `last_result`. `redrive.sql` queues them again.
 

@@ -97,7 +97,9 @@ pub async fn migrate<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
 /// It does not warn about tables in other schemas. In all other respects, this function behaves like [`migrate`].
 ///
 /// The pool's settings do not change. Deliveries and [`purge`](crate::purge()) use the tables on connections whose
-/// `search_path` reaches the schema before any other that has these tables. This listing is for a tenant:
+/// `search_path` reaches the schema before any other that has these tables. This listing is for a tenant on a
+/// direct connection. A pooler may ignore its option, so behind one, follow
+/// [Keep the tables in the search path](crate::guide::upgrading#keep-the-tables-in-the-search-path).
 ///
 /// ```
 /// use sqlx::postgres::{PgConnectOptions, PgPool};

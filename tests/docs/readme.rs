@@ -1,6 +1,7 @@
 //! Builds and runs the README's program outside the workspace, with the README's dependencies.
 
 mod compiler_output;
+mod ported;
 
 use std::fs;
 use std::path::Path;

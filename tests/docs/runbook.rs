@@ -9,6 +9,7 @@ mod leaked_path;
 mod lost_transaction;
 mod lowered_position;
 mod other_rows;
+mod renamed_charges;
 pub(crate) mod rerun;
 mod rerun_joined;
 mod silent_server;

@@ -44,9 +44,9 @@ pub(super) async fn warn_about_renames<DB: Database>(pool: &Pool<DB>, schema: Op
                 "a sample of the tables has no rows of the handler {consumer:?}, but rows of {old:?}, which no handler in \
                  this program uses. If that name belongs to another binary of the package, or to a `Claim` in your \
                  code, do not use it: its claims would skip this handler's messages. If it was this handler's name, \
-                 redelivered messages will run again. Only if the handler has still processed nothing under the new \
-                 name, add `consumer = {old:?}` to its attribute. Otherwise follow the runbook in \
-                 `idempotent_runtime::guide::operating`"
+                 redelivered messages will run again. Only if the handler has still processed nothing and called no \
+                 other service under the new name, add `consumer = {old:?}` to its attribute. Otherwise follow the \
+                 runbook in `idempotent_runtime::guide::operating`"
             );
         }
     }

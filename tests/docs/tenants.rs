@@ -1,6 +1,6 @@
 //! The recipes of the tenants page.
 
-use crate::fixture::{Fixture, recipe};
+use crate::fixture::{Fixture, code_spans, page, recipe, section};
 
 include_page!("tenants");
 
@@ -66,6 +66,48 @@ async fn a_role_reaches_other_tenants_claims_only_with_the_grant() {
     assert!(take_values_as_b().await.unwrap_err().to_string().contains("permission denied"));
     db.execute(&recipe("tenants", "Switch roles", 1)).await;
     assert_eq!(take_values_as_b().await.unwrap(), ["1"]);
+}
+
+#[tokio::test]
+async fn a_role_of_the_services_own_joins_under_the_clients_policies_and_hides_the_claims() {
+    let page = page("tenants");
+    let create_role = code_spans(section(&page, "Switch roles")).find(|code| code.starts_with("CREATE ROLE")).unwrap();
+    let db = Fixture::new().await;
+    db.execute("CREATE ROLE authenticated NOINHERIT; GRANT SELECT, INSERT ON invoices TO authenticated").await;
+    db.execute(&recipe("tenants", "Row-level security", 0).replace("USING", "TO authenticated USING")).await;
+    db.execute(create_role).await;
+    db.execute(&recipe("tenants", "Switch roles", 1).replace("tenant_user", "app_client")).await;
+
+    let begin_as = async |role: &str| {
+        let mut tx = begin_for_tenant(&db.app, "a").await.unwrap();
+        sqlx::query("SELECT set_config('role', $1, true)").bind(role).execute(&mut *tx).await.unwrap();
+        tx
+    };
+    let invoice = async |tenant: &str, order: &str| {
+        let mut tx = begin_as("app_client").await;
+        let outcome = create_invoice(&mut tx, tenant, order).await?;
+        tx.commit().await.map(|()| outcome)
+    };
+    let assert_denied = |error: sqlx::Error| assert_eq!(error.as_database_error().unwrap().code().unwrap(), "42501");
+
+    // The caller's failure takes the handler's work with it.
+    let mut tx = begin_as("app_client").await;
+    create_invoice(&mut tx, "a", "order-1").await.unwrap();
+    tx.rollback().await.unwrap();
+    let copies = futures_util::future::try_join_all((0..16).map(|_| invoice("a", "order-1"))).await.unwrap();
+    assert_eq!(copies.iter().filter(|outcome| outcome.is_processed()).count(), 1);
+    assert_denied(invoice("b", "order-1").await.unwrap_err());
+    assert_eq!((db.count("invoices").await, db.count("processed_messages").await), (1, 1));
+
+    for read in ["TABLE processed_messages", "TABLE processed_messages_positions"] {
+        assert_denied(sqlx::query(read).execute(&mut *begin_as("authenticated").await).await.unwrap_err());
+    }
+    assert_eq!(db.count("pg_roles WHERE pg_has_role('authenticated', oid, 'MEMBER')").await, 1);
+
+    db.execute("CREATE POLICY by_name ON invoices AS RESTRICTIVE USING (current_user = 'authenticated')").await;
+    assert_denied(invoice("a", "order-2").await.unwrap_err());
+    db.execute("ALTER POLICY by_name ON invoices USING (current_user IN ('authenticated', 'app_client'))").await;
+    assert!(invoice("a", "order-2").await.unwrap().is_processed());
 }
 
 #[tokio::test]

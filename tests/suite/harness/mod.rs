@@ -116,13 +116,17 @@ fn observer_options() -> PoolOptions<Db> {
 
 /// Returns pool options that run `statement` on every new connection.
 ///
-/// A client of PgBouncer has no session of its own, so there the setting also becomes the database's default.
+/// A client of PgBouncer has no session of its own, so there each setting also becomes the database's default.
 pub(crate) fn beginning_with(statement: &'static str) -> PoolOptions<Db> {
     let sql = if servers::Database::is_pooled() {
         format!(
             "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE;
              SELECT pg_advisory_xact_lock(0);
-             DO $$ BEGIN EXECUTE format('ALTER DATABASE %I %s', current_database(), $set${statement}$set$); END $$;
+             DO $$ DECLARE setting text; BEGIN
+                 FOREACH setting IN ARRAY string_to_array($set${statement}$set$, ';') LOOP
+                     EXECUTE format('ALTER DATABASE %I %s', current_database(), setting);
+                 END LOOP;
+             END $$;
              {statement};
              COMMIT"
         )

@@ -10,6 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::Db;
 use crate::suite::harness::results::labels;
+use crate::suite::harness::tables::DATABASE;
 use crate::suite::harness::{Tx, World, beginning_with, claim, random, settings};
 
 const ACCOUNTS: usize = 10;
@@ -55,11 +56,16 @@ fn random_transfers(count: usize) -> Vec<Transfer> {
 
 /// Gives each queue a worker, and asserts that no delivery fails and that each of `transfers` takes effect once.
 async fn assert_workers_finish(transfers: &[Transfer], queues: Vec<&[Transfer]>) {
-    // Behind PgBouncer, a server connection that opened before the limit was first set would not have it.
-    let world = with_accounts(World::with(beginning_with(crate::SET_LIMIT)).await).await;
+    // A batch relies on PostgreSQL's default `deadlock_timeout`, which the test servers shorten to a batch's own lock wait.
+    let limits = match DATABASE {
+        "PostgreSQL" => "SET lock_timeout = '1min'; SET deadlock_timeout = '1s'",
+        _ => crate::SET_LIMIT,
+    };
+    // Behind PgBouncer, a server connection that opened before the limits were first set would not have them.
+    let world = with_accounts(World::with(beginning_with(limits)).await).await;
     let workers = queues.into_iter().map(async |queue| {
         // A pool of its own, as in another process.
-        let options = beginning_with(crate::SET_LIMIT).max_connections(1);
+        let options = beginning_with(limits).max_connections(1);
         let pool: Pool<Db> = options.connect(world.database.url()).await.unwrap();
         let before = settings(&pool).await;
         let mut processed = 0;

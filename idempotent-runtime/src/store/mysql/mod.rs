@@ -3,6 +3,7 @@
 //! The sentinel is a savepoint. `COMMIT`, `ROLLBACK`, DDL and a lost deadlock all remove it.
 
 mod batch;
+mod current_database;
 mod durability;
 mod errors;
 mod lock_wait;
@@ -16,6 +17,7 @@ use sqlx::{
     AssertSqlSafe, Connection as _, Executor as _, FromRow, MySql, MySqlConnection, MySqlTransaction, Row as _,
 };
 
+use self::current_database::{fetch_row, store_values};
 use self::lock_wait::{RESTORE_SESSION, fetch_bounded};
 use super::errors::ErrorCodes as _;
 use super::interface::{BeginOptions, Condition, Inserted, LockWait, Owner, Savepoint, Scope, Server, Store};
@@ -151,8 +153,7 @@ impl Store for MySql {
     }
 
     async fn fetch_claim(connection: &mut MySqlConnection, claim: PrimaryKey<'_>) -> sqlx::Result<Option<StoredClaim>> {
-        let query = sqlx::query_as(sql::FETCH_CLAIM).bind(claim.consumer).bind(claim.sender).bind(claim.name);
-        Ok(query.fetch_optional(connection).await?.map(StoredClaim::new))
+        Ok(fetch_row(connection, &sql::fetch_claim(claim)).await?.map(StoredClaim::new))
     }
 
     async fn fetch_duplicates(
@@ -171,10 +172,7 @@ impl Store for MySql {
         values: &[NewValue<'_>],
         _scope: Option<&Scope>,
     ) -> sqlx::Result<Option<String>> {
-        for NewValue { primary_key: key, token, json } in values {
-            let query = sqlx::query(sql::STORE_VALUE).bind(json).bind(key.consumer).bind(key.sender).bind(key.name);
-            query.bind(token).execute(&mut *connection).await?;
-        }
+        store_values(connection, values).await?;
         Ok(None)
     }
 
@@ -213,9 +211,7 @@ impl Store for MySql {
         connection: &mut MySqlConnection,
         position: PrimaryKey<'_>,
     ) -> sqlx::Result<Option<StoredPosition>> {
-        let query =
-            sqlx::query_as(sql::FETCH_POSITION).bind(position.consumer).bind(position.sender).bind(position.name);
-        Ok(query.fetch_optional(connection).await?.map(StoredPosition::new))
+        Ok(fetch_row(connection, &sql::fetch_position(position)).await?.map(StoredPosition::new))
     }
 
     async fn purge_batch(

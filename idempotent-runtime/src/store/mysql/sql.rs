@@ -19,18 +19,10 @@ const DISABLE_AUTOCOMMIT: &str = "SET @idempotent_autocommit = @@autocommit, aut
 
 pub(super) const RESTORE_AUTOCOMMIT: &str = "SET autocommit = coalesce(@idempotent_autocommit, 1)";
 
-pub(super) const FETCH_CLAIM: &str = "
-    SELECT consumer, sender, `key`, token, fingerprint, value FROM processed_messages FORCE INDEX (PRIMARY)
-    WHERE consumer = CONVERT(? USING ascii) AND sender = CONVERT(? USING ascii) AND `key` = CONVERT(? USING ascii)";
-
 pub(super) const STORE_VALUE: &str = "
     UPDATE processed_messages SET value = ?
     WHERE consumer = CONVERT(? USING ascii) AND sender = CONVERT(? USING ascii) AND `key` = CONVERT(? USING ascii)
         AND token = ?";
-
-pub(super) const FETCH_POSITION: &str = "
-    SELECT consumer, sender, entity, number, token FROM processed_messages_positions
-    WHERE consumer = CONVERT(? USING ascii) AND sender = CONVERT(? USING ascii) AND entity = CONVERT(? USING ascii)";
 
 /// Begins a multi-table `DELETE`, which `sql_safe_updates` can reject even if it finds its rows by primary key. Only
 /// MariaDB runs the first comment, and only MySQL obeys the second.
@@ -110,6 +102,14 @@ pub(super) fn insert_claim(claim: NewClaim<'_>) -> String {
     format!("INSERT {}", into_claims(&[claim]))
 }
 
+pub(super) fn fetch_claim(claim: PrimaryKey<'_>) -> String {
+    format!(
+        "SELECT consumer, sender, `key`, token, fingerprint, value FROM processed_messages FORCE INDEX (PRIMARY) \
+         WHERE (consumer, sender, `key`) = ({})",
+        key_literals(claim)
+    )
+}
+
 /// This is a locking read, because a plain one misses claims that were committed after the transaction's snapshot.
 pub(super) fn fetch_latest_claims(claims: &[PrimaryKey<'_>], value_column: &str) -> String {
     format!(
@@ -157,6 +157,14 @@ pub(super) fn upsert_positions(positions: &[NewPosition<'_>], on_conflict: OnCon
         OnConflict::Overwrite => "number = VALUES(number), token = VALUES(token), updated_at = VALUES(updated_at)",
     };
     format!("INSERT {} ON DUPLICATE KEY UPDATE {assignments}", into_positions(positions))
+}
+
+pub(super) fn fetch_position(position: PrimaryKey<'_>) -> String {
+    format!(
+        "SELECT consumer, sender, entity, number, token FROM processed_messages_positions \
+         WHERE (consumer, sender, entity) = ({})",
+        key_literals(position)
+    )
 }
 
 pub(super) fn fetch_latest_positions(positions: &[NewPosition<'_>]) -> String {
@@ -211,10 +219,15 @@ pub(super) fn key_literals(key: PrimaryKey<'_>) -> impl Display {
     fmt::from_fn(move |sql| write!(sql, "{}, {}, {}", literal(key.consumer), literal(key.sender), literal(key.name)))
 }
 
-/// Quotes ASCII text. Escaping depends on `sql_mode`, so text that would need it is written in hexadecimal instead.
+/// Quotes ASCII text. Escaping depends on `sql_mode`, so text that would need it is written in hexadecimal instead, and so
+/// are control characters, which would reach the logs.
+///
+/// Only a lookup can have text that is not ASCII. No row has such a key, so it is written as `NULL`, which equals nothing.
 pub(super) fn literal(text: &str) -> impl Display {
     fmt::from_fn(move |sql| {
-        if text.contains(['\'', '\\']) {
+        if !text.is_ascii() {
+            sql.write_str("NULL")
+        } else if text.bytes().any(|byte| matches!(byte, b'\'' | b'\\') || byte.is_ascii_control()) {
             write!(sql, "_ascii X'{}'", to_hex(text.as_bytes()))
         } else {
             write!(sql, "_ascii'{text}'")

@@ -49,6 +49,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: no purge has run for a day"
           description: >-
-            Look for "cannot purge" in the service's log. If it is not there, nothing calls `purge_every`.
-            If a scheduled job calls `purge` instead, remove this alert, because those runs are not counted.
+            Look for "cannot purge" in the service's log. If it is not there, nothing calls `purge_every`, and no call of
+            `purge` or `purge_in` succeeds. If another process purges instead, remove this alert, because it sees only
+            this service's purges.
           runbook_url: idempotent-runtime/src/guide/operating.md#claims-grow

@@ -1,7 +1,7 @@
 # promtool test rules alerts_test.yml
 #
 # A handler's counters appear with its first message, at 1 for that outcome and at 0 for the others. The purge counter
-# appears at 0 when `purge_every` starts. A restart resets them all.
+# appears at 0 when `purge_every` starts, and otherwise with the first purge. A restart resets them all.
 rule_files: [alerts.yml]
 evaluation_interval: 5m
 tests:
@@ -95,6 +95,18 @@ tests:
     promql_expr_test:
       - expr: max_over_time(ALERTS{alertstate="firing"}[27h])
         eval_time: 27h
+        exp_samples: []
+
+  - name: No alert fires for a service that only calls `purge_in` every hour, for one tenant or for three
+    interval: 1h
+    input_series:
+      - { series: 'idempotent_messages_total{job="one tenant"}', values: 1+60x50 }
+      - { series: 'idempotent_purges_total{job="one tenant"}', values: _ 1+1x49 }
+      - { series: 'idempotent_messages_total{job="three tenants"}', values: 1+60x50 }
+      - { series: 'idempotent_purges_total{job="three tenants"}', values: _ 3+3x49 }
+    promql_expr_test:
+      - expr: max_over_time(ALERTS{alertstate="firing"}[50h])
+        eval_time: 50h
         exp_samples: []
 
   - name: A service that never purges is reported after a day, and one that stops after two

@@ -20,6 +20,9 @@ const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// It deletes in short batches, so deliveries continue meanwhile. Any number of instances may purge at once. A claim
 /// that another transaction has locked is left for the next call.
 ///
+/// It sees only one set of tables. If each tenant has a PostgreSQL schema with
+/// [its own tables](crate::guide::tenants#tables-in-each-schema), call `purge_in` for each schema instead.
+///
 /// On a server, a batch has 500 claims, and continues where the last one ended. A dump or a long report keeps deleted
 /// claims in the index, but the purge does not read them again. If many claims share one expiry, as imported ones may,
 /// a batch cannot start in the middle of them. Batches then grow to 4,000 claims, and while a dump is running, each one
@@ -41,7 +44,7 @@ pub async fn purge<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<u64> {
     delete_expired(pool, guard, None).await
 }
 
-/// Deletes batches until one is empty. The first uses the connection of `guard`.
+/// Deletes batches until one is empty, and then counts the purge. The first batch uses the connection of `guard`.
 pub(super) async fn delete_expired<DB: Database>(
     pool: &Pool<DB>,
     mut guard: ConnectionGuard<DB>,
@@ -53,7 +56,11 @@ pub(super) async fn delete_expired<DB: Database>(
         let start = Instant::now();
         let deleted = with_timeout(DB::purge_batch(guard.connection(), schema, &mut cursor)).await;
         match guard.finish(deleted).await {
-            Ok(0) => return Ok(purged),
+            Ok(0) => {
+                #[cfg(feature = "metrics")]
+                metrics::counter!("idempotent_purges_total").increment(1);
+                return Ok(purged);
+            }
             Ok(deleted) => purged += deleted,
             // Another node of a cluster has purged the same claims.
             Err(error) if DB::classify(&error) == ErrorClass::Conflict => {}
@@ -92,13 +99,8 @@ pub fn purge_every<DB: Database>(pool: Pool<DB>, interval: Duration) -> impl Fut
             loop {
                 sleep(interval.max(MIN_INTERVAL)).await;
                 match purge(&pool).await {
-                    Ok(claims) => {
-                        if claims > 0 {
-                            tracing::info!(claims, "purged");
-                        }
-                        #[cfg(feature = "metrics")]
-                        metrics::counter!("idempotent_purges_total").increment(1);
-                    }
+                    Ok(0) => {}
+                    Ok(claims) => tracing::info!(claims, "purged"),
                     Err(error) => tracing::warn!(%error, "cannot purge"),
                 }
             }

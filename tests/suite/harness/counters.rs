@@ -1,4 +1,4 @@
-//! Reads the library's counter of messages.
+//! Reads the library's counters.
 
 use std::collections::BTreeMap;
 
@@ -19,4 +19,12 @@ pub(crate) async fn count_outcomes(work: impl Future<Output = ()>) -> Vec<String
         }
     }
     counts.iter().map(|(outcome, count)| format!("{count} {outcome}")).collect()
+}
+
+/// Returns the purges that were counted since the recorder was last read, or `None` if there is no such counter.
+pub(crate) fn new_purges(recorder: &DebuggingRecorder) -> Option<u64> {
+    recorder.snapshotter().snapshot().into_vec().into_iter().find_map(|(key, _, _, value)| match value {
+        DebugValue::Counter(count) if key.key().name() == "idempotent_purges_total" => Some(count),
+        _ => None,
+    })
 }

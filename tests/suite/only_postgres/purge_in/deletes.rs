@@ -2,8 +2,10 @@
 
 use futures_util::future::try_join_all;
 use idempotent_runtime::purge_in;
+use metrics_util::debugging::DebuggingRecorder;
 
 use super::{add_tenant, claims, on_delete};
+use crate::suite::harness::counters::new_purges;
 use crate::suite::harness::{World, beginning_with};
 
 #[tokio::test]
@@ -85,4 +87,20 @@ async fn a_delete_trigger_writes_to_the_tenants_table() {
 
     assert_eq!(purge_in(&world.pool, "tenant").await.unwrap(), 700);
     assert_eq!((world.number("SELECT count(*) FROM tenant.effects").await, world.effects().await), (700, 0));
+}
+
+#[tokio::test]
+async fn only_a_successful_purge_is_counted() {
+    let world = World::new().await;
+    add_tenant(&world, "other", 1700).await;
+    add_tenant(&world, "tenant", 1700).await;
+    // The first batches commit.
+    on_delete(&world, "IF OLD.key = 'old1' THEN RAISE 'refused'; END IF").await;
+    let recorder = DebuggingRecorder::new();
+    let _counting = metrics::set_default_local_recorder(&recorder);
+
+    for (schema, purges) in [("other", 1), ("other", 1), ("missing", 0), ("tenant", 0)] {
+        assert_eq!(purge_in(&world.pool, schema).await.is_ok(), purges == 1, "{schema}");
+        assert_eq!(new_purges(&recorder), Some(purges), "{schema}");
+    }
 }

@@ -144,7 +144,8 @@ pub enum Error {
         /// The path and line of each handler.
         handlers: String,
     },
-    /// A table is missing, needs an upgrade, or belongs to another application.
+    /// A table is missing, needs an upgrade, or belongs to another application. On PostgreSQL, a table also counts as
+    /// missing if its schema is not in `search_path`, or if the current role lacks `USAGE` on that schema.
     #[error("{}", describe_not_migrated(r#source))]
     NotMigrated {
         /// The cause. It is part of this error's text, so `Error::source` does not repeat it.
@@ -233,8 +234,9 @@ fn describe_not_migrated(cause: &sqlx::Error) -> String {
         sqlx::Error::Configuration(explanation) => explanation.to_string(),
         _ => format!(
             "`processed_messages` or its positions table is missing or out of date; on PostgreSQL, first check that \
-             `search_path` reaches any existing tables, because new ones would hide their claims. To create or \
-             upgrade the tables, run `idempotent_runtime::migrate(&pool)` at startup ({cause})"
+             `search_path` reaches any existing tables, because new ones would hide their claims. If each tenant has \
+             a schema, follow `idempotent_runtime::guide::tenants`. Otherwise, to create or upgrade the tables, run \
+             `idempotent_runtime::migrate(&pool)` at startup ({cause})"
         ),
     }
 }

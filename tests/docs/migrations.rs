@@ -1,5 +1,6 @@
 //! The advice on the library's tables leaves the service's own tables, queries and migrations working.
 
+mod pooled_move;
 mod same_name;
 mod schema_move;
 mod search_path;

@@ -1,5 +1,8 @@
 //! The recipes of the tenants page.
 
+use idempotent_runtime::{Error, testing};
+use sqlx::AssertSqlSafe;
+
 use crate::fixture::{Fixture, code_spans, page, recipe, section};
 
 include_page!("tenants");
@@ -131,4 +134,76 @@ async fn each_schema_keeps_and_purges_its_own_claims() {
     assert_eq!(idempotent_runtime::purge_in(&db.app, "Tenant B").await.unwrap(), 1);
     assert_eq!(db.count("tenant_a.processed_messages").await, 1);
     assert_eq!(db.count("public.processed_messages").await, 0);
+}
+
+/// The tenant's path also reaches the tables in `public`, to which the role has access.
+#[tokio::test]
+async fn a_role_claims_in_the_tenants_schema_only_with_usage_and_rights_on_its_tables() {
+    let grant_claims = recipe("tenants", "Switch roles", 1);
+    let schema_in_use = recipe("operating", "New tables hide the old ones", 3);
+    let db = Fixture::new().await;
+    db.execute(&recipe("tenants", "Switch roles", 0)).await;
+    db.execute(&grant_claims).await;
+    idempotent_runtime::migrate_in(&db.owner, "tenant_a").await.unwrap();
+    db.execute(&recipe("tenants", "Tables in each schema", 0)).await;
+
+    let service = db.app_with_path("tenant_a,public");
+    let begin_as_role = async || service.begin_with("BEGIN; SET LOCAL ROLE tenant_user").await.unwrap();
+    let find_schema = async || -> String {
+        sqlx::query_scalar(AssertSqlSafe(&*schema_in_use)).fetch_one(&mut *begin_as_role().await).await.unwrap()
+    };
+    let invoice = async |order: &str| {
+        let mut tx = begin_as_role().await;
+        let outcome = create_invoice(&mut tx, "a", order).await?;
+        tx.commit().await.map(|()| outcome)
+    };
+    let claims = async || (db.count("public.processed_messages").await, db.count("tenant_a.processed_messages").await);
+
+    invoice("order-1").await.unwrap();
+    assert_eq!((find_schema().await.as_str(), claims().await), ("public", (1, 0)));
+
+    db.execute("GRANT USAGE ON SCHEMA tenant_a TO tenant_user").await;
+    assert_eq!(invoice("order-2").await.unwrap_err().as_database_error().unwrap().code().unwrap(), "42501");
+
+    db.execute(&grant_claims.replace("processed_", "tenant_a.processed_")).await;
+    let copies = futures_util::future::try_join_all((0..16).map(|_| invoice("order-2"))).await.unwrap();
+    assert_eq!(copies.iter().filter(|outcome| outcome.is_processed()).count(), 1);
+    assert_eq!((find_schema().await.as_str(), claims().await), ("tenant_a", (1, 1)));
+}
+
+#[idempotent(consumer = "tenants.invoice_all", key = "{order}", each = "order in orders", join)]
+async fn invoice_all(tx: &mut PgTransaction<'_>, orders: Vec<String>) -> sqlx::Result<()> {
+    let insert = "INSERT INTO public.invoices (order_id) SELECT unnest($1)";
+    sqlx::query(insert).bind(orders).execute(&mut **tx).await.map(drop)
+}
+
+#[tokio::test]
+async fn each_joins_in_the_tenants_schema_and_is_checked_on_a_pool_with_that_path() {
+    let db = Fixture::new().await;
+    idempotent_runtime::migrate_in(&db.owner, "tenant_a").await.unwrap();
+    db.execute(&recipe("tenants", "Tables in each schema", 0)).await;
+    let invoice = async |pool: &PgPool, order: String| {
+        let mut tx = begin_in_schema(pool, "tenant_a").await?;
+        let mut batch = invoice_all(&mut tx, vec![order]).await?;
+        tx.commit().await.map(|()| batch.outcomes.remove(0))
+    };
+    assert!(invoice(&db.app, "order-1".to_owned()).await.unwrap().is_processed());
+
+    let stored = "claim consumer=tenants.invoice_all key=order-1\n";
+    assert_eq!(testing::stored(&db.app).await.unwrap(), "");
+    assert_eq!(testing::stored(&db.app_with_path("tenant_a")).await.unwrap(), stored);
+    testing::check(&db.owner, async |number| invoice(&db.owner, number.to_string()).await).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_delivery_that_finds_no_tables_names_the_tenants_page_before_migrate() {
+    let db = Fixture::new().await;
+    idempotent_runtime::migrate_in(&db.owner, "without_usage").await.unwrap();
+    for schema in ["missing", "without_usage"] {
+        let mut tx = begin_in_schema(&db.app, schema).await.unwrap();
+        let error = create_invoice(&mut tx, "a", "order-1").await.unwrap_err();
+        assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
+        let text = error.to_string();
+        assert!(text.find("guide::tenants").expect(&text) < text.find("migrate(").expect(&text), "{text}");
+    }
 }

@@ -97,9 +97,11 @@ pub async fn migrate<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
 /// It does not warn about tables in other schemas. In all other respects, this function behaves like [`migrate`].
 ///
 /// The pool's settings do not change. Deliveries and [`purge`](crate::purge()) use the tables on connections whose
-/// `search_path` reaches the schema before any other that has these tables. This listing is for a tenant on a
-/// direct connection. A pooler may ignore its option, so behind one, follow
-/// [Keep the tables in the search path](crate::guide::upgrading#keep-the-tables-in-the-search-path).
+/// `search_path` reaches the schema before any other that has these tables. With a schema for each tenant, call
+/// [`purge_in`](crate::purge_in()) for each schema.
+///
+/// This listing is for a tenant on a direct connection. A pooler may ignore its option, so for a tenant behind one, use
+/// `begin_in_schema` from [Tables in each schema](crate::guide::tenants#tables-in-each-schema) instead.
 ///
 /// ```
 /// use sqlx::postgres::{PgConnectOptions, PgPool};

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use crate::frozen3::messages::{MESSAGES, RECORDS, deliver_all, events, project, receive, refund_all, store_record};
 use crate::harness::{Engine, TestDb};
-use crate::{frozen_0_1_1, frozen_d256b76, frozen3};
+use crate::{frozen_0_1_1, frozen_0_1_23, frozen_d256b76, frozen3};
 
 test_on_all_databases!(
     released_functions_work,
@@ -29,6 +29,12 @@ async fn the_additions_of_0_1_1_work<DB: Engine>() {
 async fn the_snapshot_of_d256b76_matches<DB: Engine>() {
     let db = TestDb::<DB>::empty().await;
     frozen_d256b76::snapshot::run(&db.pool).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_tenants_of_0_1_23_are_purged() {
+    let db = TestDb::<sqlx::Postgres>::empty().await;
+    frozen_0_1_23::tenants::run(&db.pool).await.unwrap();
 }
 
 async fn stored_rows_stay_effective<DB: Engine>() {

@@ -31,6 +31,8 @@ mod frozen_0_1_1;
 #[rustfmt::skip]
 mod frozen_0_1_2;
 #[rustfmt::skip]
+mod frozen_0_1_23;
+#[rustfmt::skip]
 mod frozen_d256b76;
 mod harness;
 mod hidden_tables;

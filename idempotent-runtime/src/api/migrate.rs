@@ -100,8 +100,8 @@ pub async fn migrate<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<()> {
 /// `search_path` reaches the schema before any other that has these tables. With a schema for each tenant, call
 /// [`purge_in`](crate::purge_in()) for each schema.
 ///
-/// This listing is for a tenant on a direct connection. A pooler may ignore its option, so for a tenant behind one, use
-/// `begin_in_schema` from [Tables in each schema](crate::guide::tenants#tables-in-each-schema) instead.
+/// This listing is for a tenant on a direct connection. A pooler may refuse or ignore its option, so behind one, set the
+/// tenant's path with `begin_in_schema` from [Tables in each schema](crate::guide::tenants#tables-in-each-schema).
 ///
 /// ```
 /// use sqlx::postgres::{PgConnectOptions, PgPool};

@@ -75,7 +75,8 @@ async fn every_message_of_a_batch_keeps_its_value() {
         }
         Ok::<_, sqlx::Error>(value)
     };
-    let _unknown = Box::pin(replay_batch(&world.pool, claims(), cancels_last)).await;
+    let results = Box::pin(replay_batch(&world.pool, claims(), cancels_last)).await.unwrap();
+    assert_eq!(labels(&results), ["processed", "processed", "CommitUnknown"]);
 
     let results = Box::pin(replay_batch(&world.pool, claims(), answer)).await.unwrap();
     let values: Vec<_> = results.into_iter().map(|result| result.unwrap().value()).collect();

@@ -1,5 +1,7 @@
 //! The recipes of the tenants page.
 
+mod extensions;
+
 use idempotent_runtime::{Error, testing};
 use sqlx::AssertSqlSafe;
 

@@ -177,3 +177,25 @@ async fn without_the_cache_and_with_a_sender_an_open_join_does_not_block_another
     open.commit().await.unwrap();
     assert_eq!((a.effects().await, b.effects().await), (1, 1));
 }
+
+/// `record` sends text, which always follows `USE`, so this body binds its value. Both tenants have the same keys.
+#[tokio::test]
+async fn without_the_cache_a_bound_query_writes_only_to_its_own_tenant() {
+    let Tenants { a, b, pool } = Tenants::with(4, |options| options.statement_cache_capacity(0)).await;
+    let tenants = [("a", &a), ("b", &b)];
+    for (name, tenant) in tenants {
+        let insert = async |tx: &mut Tx<'_>, _| {
+            sqlx::query("INSERT INTO effects VALUES (?)").bind(name).execute(&mut **tx).await.map(drop)
+        };
+        let clients = Path::ALL.map(async |path| {
+            let message = claim(&format!("{path:?}")).sender(name);
+            let results = as_tenant(tenant, path.results(&pool, &[message], insert)).await;
+            assert_eq!(labels(&results.unwrap()), ["processed"], "{path:?}");
+        });
+        join_all(clients).await;
+    }
+    for (name, tenant) in tenants {
+        let own = tenant.number(&format!("SELECT count(*) FROM effects WHERE id = '{name}'")).await;
+        assert_eq!((own, tenant.effects().await, tenant.claims().await), (8, 8, 8), "tenant {name}");
+    }
+}

@@ -10,6 +10,7 @@ const INSUFFICIENT_PRIVILEGE: &str = "42501";
 const INVALID_SCHEMA_NAME: &str = "3F000";
 const UNDEFINED_TABLE: &str = "42P01";
 
+const LIBRARY_TABLES: [&str; 2] = ["processed_messages", "processed_messages_positions"];
 const OWN_TABLES: [&str; 3] = ["customers", "buyers", "invoices"];
 
 /// Invoices the customer whose address matches in any case.
@@ -34,28 +35,22 @@ async fn with_citext_in(schema: &str) -> Fixture {
     db
 }
 
-async fn create_own_tables(db: &Fixture, tenant: &str) {
-    for table in OWN_TABLES {
-        db.execute(&format!(r#"CREATE TABLE "{tenant}".{table} AS TABLE public.{table}"#)).await;
-    }
-}
-
-async fn grant_access(db: &Fixture, tenant: &str) {
-    db.execute(&recipe("tenants", "Tables in each schema", 0).replace("tenant_a", &format!(r#""{tenant}""#))).await;
-}
-
 async fn add_tenant(db: &Fixture, tenant: &str) {
+    let quoted = format!("\"{tenant}\"");
     migrate_in(&db.owner, tenant).await.unwrap();
-    create_own_tables(db, tenant).await;
-    grant_access(db, tenant).await;
+    for table in OWN_TABLES {
+        db.execute(&format!("CREATE TABLE {quoted}.{table} AS TABLE public.{table}")).await;
+    }
+    db.execute(&recipe("tenants", "Tables in each schema", 0).replace("tenant_a", &quoted)).await;
 }
 
 /// Returns the statement of `begin_in_schema`, with the extension's schema and the page's check for each table.
 fn set_path(extension_schema: &str) -> String {
     let page = page("tenants");
     let check = code_spans(section(&page, "Tables in each schema")).find(|code| code.ends_with("::regclass")).unwrap();
-    let own_checks = OWN_TABLES.map(|table| check.replace("processed_messages", table)).join(", ");
-    format!("SELECT set_config('search_path', quote_ident($1) || ', {extension_schema}', true), {check}, {own_checks}")
+    let tables = LIBRARY_TABLES.into_iter().chain(OWN_TABLES);
+    let checks = tables.map(|table| check.replace("processed_messages", table)).collect::<Vec<_>>().join(", ");
+    format!("SELECT set_config('search_path', quote_ident($1) || ', {extension_schema}', true), {checks}")
 }
 
 async fn deliver(db: &Fixture, set_path: &str, tenant: &str) -> sqlx::Result<Outcome<()>> {
@@ -101,15 +96,12 @@ async fn a_tenant_is_refused_until_it_has_the_librarys_tables_and_its_own() {
     let deliver = async || deliver(&db, &set_path, "tenant_a").await;
     assert_refused(INVALID_SCHEMA_NAME, &deliver).await;
 
-    db.execute("CREATE SCHEMA tenant_a").await;
-    create_own_tables(&db, "tenant_a").await;
-    grant_access(&db, "tenant_a").await;
-    assert_refused(UNDEFINED_TABLE, &deliver).await;
-
-    db.execute("DROP SCHEMA tenant_a CASCADE").await;
-    migrate_in(&db.owner, "tenant_a").await.unwrap();
-    grant_access(&db, "tenant_a").await;
-    assert_refused(UNDEFINED_TABLE, &deliver).await;
+    for missing in LIBRARY_TABLES.into_iter().chain(OWN_TABLES) {
+        add_tenant(&db, "tenant_a").await;
+        db.execute(&format!("DROP TABLE tenant_a.{missing}")).await;
+        assert_refused(UNDEFINED_TABLE, &deliver).await;
+        db.execute("DROP SCHEMA tenant_a CASCADE").await;
+    }
 
     add_tenant(&db, "tenant_a").await;
     assert_takes_effect_in_tenant_a(&db, deliver).await;

@@ -1,6 +1,7 @@
 //! The recipes of the errors page.
 
 mod ended_transaction;
+mod own_retry_rules;
 
 use crate::fixture::Fixture;
 

@@ -40,6 +40,7 @@ mod recipes;
 mod rights;
 mod runbook;
 mod safe_loop;
+mod sagas;
 mod scale;
 mod senders;
 mod stripe;

@@ -1,4 +1,4 @@
-//! The two kinds of number that the page on order warns against.
+//! The kinds of number that the page on order warns against.
 
 use idempotent_runtime::{Claim, Outcome, deliver, position_of};
 use sqlx::{Executor as _, PgTransaction};
@@ -51,4 +51,16 @@ async fn new_messages_are_stale_after_their_counter_has_started_again() {
         }
     }
     assert_eq!(db.count("payments WHERE cents = 2").await, 0);
+}
+
+#[tokio::test]
+async fn new_messages_are_stale_after_a_redelivery_was_numbered_on_arrival() {
+    let db = Fixture::new().await;
+    let ran = Outcome::Processed(());
+    for (command, outcome) in [("a", ran), ("a", Outcome::Duplicate), ("b", Outcome::Stale), ("c", Outcome::Stale)] {
+        let next_version = db.count("payments").await + 1;
+        let claim = Claim::new("ledger.command", command).unwrap().sequence("account", next_version);
+        assert_eq!(book(&db, &claim.consecutive_from(1), 5).await, outcome, "{command}");
+    }
+    assert_eq!(db.count("payments").await, 1);
 }

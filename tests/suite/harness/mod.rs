@@ -7,6 +7,7 @@ mod citus;
 pub(crate) mod clock;
 pub(crate) mod counters;
 pub(crate) mod defects;
+pub(crate) mod expiring_claims;
 pub(crate) mod held_claims;
 pub(crate) mod paths;
 pub(crate) mod payout;

@@ -6,6 +6,7 @@ use metrics_util::debugging::DebuggingRecorder;
 
 use super::{add_tenant, claims, on_delete};
 use crate::suite::harness::counters::new_purges;
+use crate::suite::harness::expiring_claims::pool_with_expiring_claims;
 use crate::suite::harness::{World, beginning_with};
 
 #[tokio::test]
@@ -18,6 +19,20 @@ async fn every_batch_stays_in_the_schema() {
     for (schema, left) in [("public", 4), ("tenant", 1), ("other", 1701)] {
         assert_eq!(claims(&world, schema).await, left, "{schema}");
     }
+}
+
+#[tokio::test]
+async fn a_purge_deletes_its_backlog_and_ends_although_a_claim_expires_before_each_batch() {
+    let world = World::new().await;
+    add_tenant(&world, "tenant", 1700).await;
+    let pool = pool_with_expiring_claims(&world, "BEGIN; SET LOCAL search_path = tenant").await;
+
+    assert!(purge_in(&pool, "tenant").await.unwrap() >= 1700);
+    assert_eq!(world.number("SELECT count(*) FROM tenant.processed_messages WHERE key LIKE 'old%'").await, 0);
+
+    // The next purge deletes the claims that expired meanwhile.
+    assert!(purge_in(&world.pool, "tenant").await.unwrap() > 0);
+    assert_eq!(claims(&world, "tenant").await, 1);
 }
 
 #[tokio::test]

@@ -94,6 +94,45 @@ async fn missing_or_unreadable_value_returns_duplicate() {
     assert_eq!(returning(&world, "another type", 1).await.unwrap(), Outcome::Duplicate);
 }
 
+/// The value that a deployed handler returns, before an edit.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Receipt {
+    balance: Option<i64>,
+}
+
+#[tokio::test]
+async fn a_value_with_an_added_default_field_replays_from_old_to_new_and_back() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct WithFee {
+        balance: Option<i64>,
+        #[serde(default)]
+        fee: i64,
+    }
+    let world = World::new().await;
+    assert!(returning(&world, "old", Receipt { balance: Some(995) }).await.unwrap().is_processed());
+    assert!(returning(&world, "new", WithFee { balance: Some(990), fee: 5 }).await.unwrap().is_processed());
+
+    let on_new_instance = returning(&world, "old", WithFee { balance: None, fee: 5 }).await.unwrap();
+    assert_eq!(on_new_instance, Outcome::Replayed(WithFee { balance: Some(995), fee: 0 }));
+    let on_old_instance = returning(&world, "new", Receipt { balance: None }).await.unwrap();
+    assert_eq!(on_old_instance, Outcome::Replayed(Receipt { balance: Some(990) }));
+    assert_eq!(world.effects().await, 2);
+}
+
+#[tokio::test]
+async fn a_renamed_optional_field_is_replayed_as_none() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Renamed {
+        cents: Option<i64>,
+    }
+    let world = World::new().await;
+    assert!(returning(&world, "m", Receipt { balance: Some(995) }).await.unwrap().is_processed());
+
+    let retry = returning(&world, "m", Renamed { cents: Some(995) }).await.unwrap();
+    assert_eq!(retry, Outcome::Replayed(Renamed { cents: None }));
+    assert_eq!(world.effects().await, 1);
+}
+
 /// Escaping makes each of these texts two or three times as long.
 #[tokio::test]
 async fn the_size_limit_counts_the_json_before_it_is_escaped() {

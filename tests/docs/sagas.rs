@@ -138,6 +138,19 @@ async fn two_debits_of_a_saga_are_independent<DB: Engine>() {
     }
 }
 
+async fn a_steps_second_action_and_compensation_are_skipped_although_they_differ<DB: Engine>() {
+    let database = Bank::<DB>::create_database().await;
+    let bank = Bank::<DB>::new(&database, Design::OneHandler);
+    bank.set_balance(BALANCE).await;
+    for (first, balance) in [(fare(0), BALANCE - fare(0).cents), (fare(0).compensation(), BALANCE)] {
+        bank.deliver(&first).await;
+        // A second refund would find no debit, so the balance alone cannot show that its body did not run.
+        let second = Step { cents: 12, ..first };
+        bank.attempt(&second, async { panic!("{second:?} ran") }).await.unwrap();
+        assert_eq!(bank.balance().await, balance, "{second:?}");
+    }
+}
+
 async fn only_uncompensated_debits_stay_under_concurrent_deliveries<DB: Engine>() {
     let database = Bank::<DB>::create_database().await;
     let bank = Bank::<DB>::new(&database, Design::OneHandler);
@@ -190,5 +203,6 @@ on_each_database! {
     a_handler_for_each_keeps_a_debit_whose_refund_arrives_during_it,
     a_refused_action_neither_runs_later_nor_is_refunded,
     two_debits_of_a_saga_are_independent,
+    a_steps_second_action_and_compensation_are_skipped_although_they_differ,
     only_uncompensated_debits_stay_under_concurrent_deliveries,
 }

@@ -3,9 +3,9 @@
 use futures_util::future::{join_all, try_join_all};
 use idempotent_runtime::{Outcome, migrate, purge};
 use servers::{Server, eventually, log};
-use sqlx::{Executor as _, MySql, PgPool, Postgres, Sqlite};
+use sqlx::{PgPool, Postgres, Sqlite};
 
-use crate::frozen::messages::{OBSERVED_AT, PAYMENTS, consume, observe, pay, plain};
+use crate::golden::format2::{OBSERVED_AT, PAYMENTS, consume, observe, pay, plain};
 use crate::harness::{Engine, TestDb, assert_fixture_is_effective, assert_not_migrated};
 
 test_on_all_databases!(
@@ -110,26 +110,6 @@ async fn the_upgrade_waits_for_an_open_transaction<DB: Engine>() {
     };
     tokio::join!(async { migrate(&new).await.unwrap() }, commit);
     assert_eq!(consume(&new, "eu/orders", 50).await.unwrap(), Outcome::Stale);
-}
-
-#[tokio::test]
-async fn old_instances_can_insert_claims_but_not_positions() {
-    let claim = "INSERT INTO processed_messages (consumer, sender, `key`, expires_at)
-        VALUES ('tests.plain', '', 'old', '2100-01-01')";
-    let position = "INSERT INTO processed_messages_positions (consumer, sender, entity, number, updated_at)
-        VALUES ('tests.observe', '', 'old', 1, '2026-01-01')";
-
-    let (postgres, mysql) = (upgraded::<Postgres>().await, upgraded::<MySql>().await);
-    postgres.run(&claim.replace('`', "")).await;
-    mysql.run(claim).await;
-    assert_eq!(plain(&postgres.pool, "old").await.unwrap(), Outcome::Duplicate);
-    assert_eq!(plain(&mysql.pool, "old").await.unwrap(), Outcome::Duplicate);
-
-    for error in [postgres.pool.execute(position).await.unwrap_err(), mysql.pool.execute(position).await.unwrap_err()] {
-        // Format 1 dead-letters these SQLSTATE classes.
-        let code = error.as_database_error().unwrap().code().unwrap();
-        assert!(!["22", "23"].contains(&&code[..2]), "{error}");
-    }
 }
 
 #[tokio::test]

@@ -1,41 +1,16 @@
-//! The programs and the data of format 3.
+//! The data of format 3.
 
 use idempotent_runtime::{Error, Outcome, migrate};
 use serde_json::json;
 
-use crate::frozen3::messages::{MESSAGES, RECORDS, deliver_all, events, project, receive, refund_all, store_record};
+use crate::golden::format3::{MESSAGES, RECORDS, deliver_all, events, project, receive, refund_all, store_record};
 use crate::harness::{Engine, TestDb};
-use crate::{frozen_0_1_1, frozen_0_1_23, frozen_d256b76, frozen3};
 
 test_on_all_databases!(
-    released_functions_work,
-    the_additions_of_0_1_1_work,
-    the_snapshot_of_d256b76_matches,
     stored_rows_stay_effective,
     stored_fingerprints_reject_other_content,
     new_tables_and_rows_equal_the_released_ones,
 );
-
-async fn released_functions_work<DB: Engine>() {
-    let db = TestDb::<DB>::empty().await;
-    frozen3::functions::run(&db.pool).await.unwrap();
-}
-
-async fn the_additions_of_0_1_1_work<DB: Engine>() {
-    let db = TestDb::<DB>::empty().await;
-    frozen_0_1_1::ledger::run(&db.pool).await.unwrap();
-}
-
-async fn the_snapshot_of_d256b76_matches<DB: Engine>() {
-    let db = TestDb::<DB>::empty().await;
-    frozen_d256b76::snapshot::run(&db.pool).await.unwrap();
-}
-
-#[tokio::test]
-async fn the_tenants_of_0_1_23_are_purged() {
-    let db = TestDb::<sqlx::Postgres>::empty().await;
-    frozen_0_1_23::tenants::run(&db.pool).await.unwrap();
-}
 
 async fn stored_rows_stay_effective<DB: Engine>() {
     let db = TestDb::<DB>::load("format3").await;
@@ -73,7 +48,6 @@ async fn stored_fingerprints_reject_other_content<DB: Engine>() {
     }
 }
 
-/// This is what lets released instances run beside new ones.
 async fn new_tables_and_rows_equal_the_released_ones<DB: Engine>() {
     let (released, new) = (TestDb::<DB>::load("format3").await, TestDb::<DB>::empty().await);
     migrate(&new.pool).await.unwrap();

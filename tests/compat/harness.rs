@@ -7,7 +7,7 @@ use sqlx::migrate::{Migrate, Migrator};
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, MySql, Pool, Postgres, Row as _, Sqlite};
 
-use crate::frozen::messages::{PAYMENTS, Payment, Receipt, SNOWFLAKE, consume, deliver_all, import, pay, plain};
+use crate::golden::format2::{PAYMENTS, Payment, Receipt, SNOWFLAKE, consume, deliver_all, import, pay, plain};
 
 /// What the tests need to know about a database.
 pub(crate) trait Engine: Database<Connection: Migrate> {

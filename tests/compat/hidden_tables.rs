@@ -6,7 +6,7 @@ use servers::log;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{PgPool, Postgres};
 
-use crate::frozen::messages::plain;
+use crate::golden::format2::plain;
 use crate::harness::{Engine, TestDb};
 
 type Db = TestDb<Postgres>;

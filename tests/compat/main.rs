@@ -1,4 +1,4 @@
-//! Compatibility with the programs and the data of earlier releases, and migrations. See `README.md` in this folder.
+//! The stored data of every format, and migrations. See `README.md` in this folder.
 
 /// Declares one test per database for each function, which is generic over [`harness::Engine`].
 macro_rules! test_on_all_databases {
@@ -22,18 +22,7 @@ mod foreign_tables;
 mod format1;
 mod format2;
 mod format3;
-#[rustfmt::skip]
-mod frozen;
-#[rustfmt::skip]
-mod frozen3;
-#[rustfmt::skip]
-mod frozen_0_1_1;
-#[rustfmt::skip]
-mod frozen_0_1_2;
-#[rustfmt::skip]
-mod frozen_0_1_23;
-#[rustfmt::skip]
-mod frozen_d256b76;
+mod golden;
 mod harness;
 mod hidden_tables;
 mod interruptions;

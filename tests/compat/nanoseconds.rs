@@ -3,7 +3,7 @@
 use idempotent_runtime::{Claim, Outcome, UnixMillis, deliver_each, join, position};
 
 use crate::format1::upgraded;
-use crate::frozen::messages::{OBSERVED_AT, SNOWFLAKE, observe};
+use crate::golden::format2::{OBSERVED_AT, SNOWFLAKE, observe};
 use crate::harness::Engine;
 
 test_on_all_databases!(

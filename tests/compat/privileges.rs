@@ -5,7 +5,7 @@ use servers::log;
 use sqlx::{MySql, Pool, Postgres};
 use url::Url;
 
-use crate::frozen::messages::plain;
+use crate::golden::format2::plain;
 use crate::harness::{Engine, TestDb, assert_fixture_is_effective, assert_not_migrated};
 
 /// Connects with a new account that may only read and write the rows of the two tables.

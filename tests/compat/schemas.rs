@@ -5,7 +5,7 @@ use idempotent_runtime::{Outcome, migrate, migrate_in};
 use servers::{Server, log};
 use sqlx::{PgPool, Postgres};
 
-use crate::frozen::messages::plain;
+use crate::golden::format2::plain;
 use crate::harness::{Engine as _, TestDb, assert_fixture_is_effective, assert_not_migrated};
 use crate::privileges::restricted;
 

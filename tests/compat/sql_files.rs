@@ -3,7 +3,7 @@
 use idempotent_runtime::migrate;
 use sqlx::Sqlite;
 
-use crate::frozen::messages::deliver_all;
+use crate::golden::format2::deliver_all;
 use crate::harness::{Engine, TestDb, assert_fixture_is_effective, migrator};
 
 test_on_all_databases!(files_create_the_released_tables, files_upgrade_as_migrate_does, files_keep_format_2_as_it_is);

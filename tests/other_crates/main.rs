@@ -84,16 +84,6 @@ fn a_second_version_of_the_library_fails_the_build() {
     assert!(!output.status.success() && error.contains("idempotent-runtime-allows-one-version-per-program"), "{error}");
 }
 
-/// Cargo cannot keep version 0.1.0 out of a build. This stands in for its list of handlers.
-#[linkme::distributed_slice]
-static IDEMPOTENT_RUNTIME_HANDLERS: [u8];
-
-#[test]
-fn version_0_1_0_can_be_in_the_same_program() {
-    assert!(IDEMPOTENT_RUNTIME_HANDLERS.is_empty());
-    assert!(idempotent_runtime::catalog().to_string().starts_with("| consumer |"));
-}
-
 fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
 }

@@ -9,4 +9,5 @@ mod keys;
 mod one_effect;
 mod own_rows;
 mod processed_is_committed;
+mod public_types;
 mod sqlx_internals;

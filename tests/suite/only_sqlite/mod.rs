@@ -5,6 +5,7 @@ mod batch_time_limit;
 mod commit;
 mod connections;
 mod deferred_in_batch;
+mod held_guards;
 mod outlived;
 mod outside_effects;
 // It takes the locks that SQLite uses on Unix.

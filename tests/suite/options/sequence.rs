@@ -294,3 +294,15 @@ async fn one_overtaken_entity_does_not_make_a_rolled_back_batch_a_dead_letter() 
     let error = result.await.unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: false, .. })), "{error}");
 }
+
+#[tokio::test]
+async fn a_lookup_with_a_template_can_be_spawned() {
+    let world = World::new().await;
+    consume(&world.pool, "orders", 0, 7).await.unwrap();
+    let (pool, topic) = (world.pool.clone(), "orders".to_owned());
+    let lookup = tokio::spawn(async move {
+        let entity = Template::new("{topic}/{partition}", &[&topic, &0])?;
+        position_of(&pool, "tests.offsets", "kafka", entity).await
+    });
+    assert_eq!(lookup.await.unwrap().unwrap(), Some(7));
+}

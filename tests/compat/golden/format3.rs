@@ -42,13 +42,13 @@ pub(crate) const RECORDS: [(&[u8], &[u8]); 3] = [(b"\x00\xff'", b"\x00\xff"), (b
     batch(name = "receive_all", over = "event"),
     retention = "36500d"
 )]
-pub(crate) async fn receive<DB: Database>(tx: &mut Transaction<'_, DB>, event: &Value) -> sqlx::Result<(Value, u8)> {
+pub(crate) async fn receive<DB: Database>(_tx: &mut Transaction<'_, DB>, event: &Value) -> sqlx::Result<(Value, u8)> {
     Ok((event["id"].clone(), 1))
 }
 
 #[idempotent(key = "{key}", sender = "{source}", fingerprint = "{body}", retention = "36500d")]
 pub(crate) async fn store_record<DB: Database>(
-    tx: &mut Transaction<'_, DB>,
+    _tx: &mut Transaction<'_, DB>,
     source: [u8; 2],
     key: &[u8],
     body: Vec<u8>,
@@ -58,7 +58,7 @@ pub(crate) async fn store_record<DB: Database>(
 
 #[idempotent(key = "{ids[0]}/{day}", fingerprint = "{cents}/{address}", replay, join, retention = "36500d")]
 async fn settle<DB: Database>(
-    tx: &mut Transaction<'_, DB>,
+    _tx: &mut Transaction<'_, DB>,
     ids: &[&str],
     day: jiff::civil::Date,
     cents: i64,
@@ -75,17 +75,20 @@ async fn settle<DB: Database>(
     wait = "1500ms",
     retention = "36500d"
 )]
-pub(crate) async fn project<DB: Database>(tx: &mut Transaction<'_, DB>, event: &Value) -> sqlx::Result<()> {
+pub(crate) async fn project<DB: Database>(_tx: &mut Transaction<'_, DB>, event: &Value) -> sqlx::Result<()> {
     Ok(())
 }
 
 #[idempotent(sequence(entity = "{partition}", number = "offset"))]
-async fn follow<DB: Database>(tx: &mut Transaction<'_, DB>, partition: &[u8], offset: &Value) -> sqlx::Result<()> {
+async fn follow<DB: Database>(_tx: &mut Transaction<'_, DB>, partition: &[u8], offset: &Value) -> sqlx::Result<()> {
     Ok(())
 }
 
 /// Delivers claims that are built without the attribute. `cents` is part of each fingerprint and of each value.
-pub(crate) async fn refund_all<DB: Database>(pool: &Pool<DB>, cents: u8) -> sqlx::Result<Vec<sqlx::Result<Outcome<String>>>> {
+pub(crate) async fn refund_all<DB: Database>(
+    pool: &Pool<DB>,
+    cents: u8,
+) -> sqlx::Result<Vec<sqlx::Result<Outcome<String>>>> {
     let claims = [
         Claim::new("refunds", Template::new("order-{order.id}", &[&"a-b"])?)?
             .sender(Template::new("{region}/{shop}", &[&"eu/west", &7])?)
@@ -96,7 +99,7 @@ pub(crate) async fn refund_all<DB: Database>(pool: &Pool<DB>, cents: u8) -> sqlx
         Claim::new("refunds", "absent")?.fingerprint((None::<u8>, cents)),
         Claim::new("refunds", "nested")?.fingerprint(Some((None::<u8>, cents))),
     ];
-    let claims = claims.map(|claim| Ok(claim.retention(Duration::from_secs(36500 * 86400))));
+    let claims = claims.map(|claim| Ok(claim.retention(Duration::from_hours(36500 * 24))));
     replay_batch(pool, claims, async |_, index| Ok(format!("{index}: {cents} '$$\\\0é"))).await
 }
 

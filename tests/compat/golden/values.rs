@@ -1,17 +1,13 @@
-//! The types and traits that need no database.
+//! Key parts, timestamps and `idempotency_key` values.
 
 use std::borrow::Cow;
-use std::fmt::Debug;
-use std::hash::Hash;
 use std::num::{NonZeroI32, NonZeroI64, NonZeroU32, NonZeroU64};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use idempotent_runtime::{
-    Batch, Catalog, Claim, Disposition, Error, KeyPart, Outcome, Timestamp, UnixMillis, UnixSeconds,
-};
-use sqlx::error::{DatabaseError, ErrorKind};
+use idempotent_runtime::{Claim, JsonExt as _, KeyPart, Template, Timestamp, UnixMillis, UnixSeconds};
+use serde_json::json;
 
 #[derive(KeyPart)]
 #[key_part(crate = ::idempotent_runtime)]
@@ -65,6 +61,31 @@ fn key_parts_keep_their_text() {
 }
 
 #[test]
+fn bytes_json_and_templates_keep_their_text() -> sqlx::Result<()> {
+    fn check(text: Option<&str>, parts: &[&dyn KeyPart]) {
+        for part in parts {
+            assert_eq!(part.key_part().as_deref(), text);
+        }
+    }
+    let bytes = [0_u8, 0xAB];
+    check(Some("00ab"), &[&bytes, &bytes.as_slice(), &bytes.to_vec(), &bytes::Bytes::from(bytes.to_vec())]);
+    check(Some("-7"), &[&json!(-7), &json!("-7")]);
+    check(None, &[&json!(null), &json!(true), &json!(1.5), &json!([1]), &json!({})]);
+    check(Some("2026-01-02"), &[&"2026-01-02".parse::<jiff::civil::Date>().ok()]);
+    check(Some("order-a%2Db"), &[&Template::new("order-{id}", &[&"a-b"])?]);
+    assert!(matches!(Template::new("{a}{b}", &[&1, &2]), Err(sqlx::Error::InvalidArgument(_))));
+    Ok(())
+}
+
+#[test]
+fn a_claim_gives_its_stored_forms() -> sqlx::Result<()> {
+    let claim = Claim::new("shop", "café 1")?.sender("Zoë").sequence(Template::new("order:{id}", &[&"a:b-c"])?, 7);
+    let forms: [sqlx::Result<&str>; 3] = [claim.stored_key(), claim.stored_sender(), claim.stored_entity()];
+    assert_eq!(forms.map(Result::unwrap), ["caf%C3%A9%201", "Zo%C3%AB", "order:a%3Ab-c"]);
+    Ok(())
+}
+
+#[test]
 fn idempotency_keys_keep_their_values() -> sqlx::Result<()> {
     let claim = Claim::new("billing", "evt_1")?;
     assert_eq!(claim.idempotency_key(""), "11105504-be1c-8b99-b602-dae16bf85ee6");
@@ -75,11 +96,26 @@ fn idempotency_keys_keep_their_values() -> sqlx::Result<()> {
         (Claim::new("billing", ("é", ("a:b", 1)))?, "2866c3ce-7d59-84d4-8c76-49b1e6e62fc5"),
         (Claim::new("billing", Some(("a b", 1)))?, "3ad91731-75cb-8c95-8034-45ff95efb8f8"),
         (Claim::new("billing", "é".repeat(100_000))?, "220ddf21-4dad-8019-988d-2f5970bc328a"),
+        (Claim::new("bank.transfer", Some(1_u64))?.sender("stripe"), "0f9464e4-3efa-80c2-9240-a314f469b265"),
         (Claim::in_sequence("billing", ("orders", 0), 41)?, "999ba3c5-74e4-80a4-a22b-b70eb64ffc00"),
     ] {
         assert_eq!(claim.idempotency_key("charge"), expected, "{claim:?}");
     }
     Ok(())
+}
+
+#[test]
+fn idempotency_keys_depend_only_on_the_stored_key() -> sqlx::Result<()> {
+    let key = |part: &dyn KeyPart| Claim::new("billing", part).unwrap().idempotency_key("charge");
+    assert_eq!(key(&json!("evt_1")), "5079a43f-be2b-89ca-9bc5-d3ee0a929488");
+    assert_eq!(key(&Template::new("evt_{number}", &[&1])?), "5079a43f-be2b-89ca-9bc5-d3ee0a929488");
+    assert_eq!(key(b"\x00\xab"), key(&"00ab"));
+    Ok(())
+}
+
+/// The `idempotency_key` of a claim without a key, for each number.
+macro_rules! keys {
+    ($($number:expr),*) => { [$(Claim::in_sequence("billing", "order", $number)?.idempotency_key("")),*] };
 }
 
 #[test]
@@ -98,9 +134,6 @@ fn timestamps_count_microseconds() -> sqlx::Result<()> {
         let _: Claim = Claim::new("billing", Custom)?.occurred_at(timestamp).occurred_at(Custom);
     }
 
-    macro_rules! keys {
-        ($($number:expr),*) => { [$(Claim::in_sequence("billing", "order", $number)?.idempotency_key("")),*] };
-    }
     for key in keys![system, chrono, time, seconds, &millis] {
         assert_eq!([key], keys![2_000_000]);
     }
@@ -111,53 +144,26 @@ fn timestamps_count_microseconds() -> sqlx::Result<()> {
 }
 
 #[test]
-fn outcomes_match_exhaustively() {
-    const fn describe(outcome: &Outcome<u8>) -> (&'static str, bool, bool) {
-        (outcome.as_str(), outcome.is_processed(), outcome.is_duplicate())
+fn json_and_jiff_timestamps_count_microseconds() -> sqlx::Result<()> {
+    let jiff: jiff::Timestamp = "1970-01-01T00:00:02Z".parse().unwrap();
+    assert_eq!(jiff.unix_micros(), 2_000_000);
+    for key in keys![jiff, json!(2).timestamp(), json!("2000").timestamp_millis(), &json!(2_000_000)] {
+        assert_eq!([key], keys![2_000_000]);
     }
-    for outcome in [Outcome::Processed(1), Outcome::Replayed(2), Outcome::Duplicate, Outcome::Stale] {
-        let expected = match outcome {
-            Outcome::Processed(value) => (("processed", true, false), Some(value)),
-            Outcome::Replayed(value) => (("replayed", false, true), Some(value)),
-            Outcome::Duplicate => (("duplicate", false, true), None),
-            Outcome::Stale => (("stale", false, false), None),
-        };
-        assert_eq!((describe(&outcome), outcome.value()), expected);
+    for text in ["1970-01-01T01:00:02+01:00", "1970-01-01 00:00:02 UTC", "1970-01-01T01:00:02.000+0100"] {
+        assert_eq!(keys![json!(text).timestamp()], keys![2_000_000], "{text}");
     }
+    Ok(())
 }
 
 #[test]
-fn errors_keep_their_fields_and_dispositions() {
-    let consumer: &'static str = "billing";
-    for (error, is_retried) in [
-        (Error::CommitUnknown { consumer, source: sqlx::Error::PoolClosed }, true),
-        (Error::ConsumerCollision { consumer, handlers: String::new() }, true),
-        (Error::Expired { consumer, index: Some(0_usize) }, false),
-        (Error::FingerprintMismatch { consumer }, false),
-        (Error::InProgress { consumer }, true),
-        (Error::InvalidConsumer { consumer }, true),
-        (Error::MissingKey { consumer, index: Some(0_usize), part: String::new() }, false),
-        (Error::NotMigrated { source: sqlx::Error::PoolClosed }, true),
-        (Error::NumberTooLarge { consumer }, false),
-        (Error::TransactionLost { consumer, claim_kept: false }, true),
-        (Error::TransactionLost { consumer, claim_kept: true }, false),
-        (Error::ValueTooLarge { bytes: 0_usize }, false),
-    ] {
-        assert_eq!(error.kind(), ErrorKind::Other);
-        assert!(!error.message().is_empty());
-        let error = anyhow::Error::from(sqlx::Error::from(error)).context("delivering");
-        assert!(Error::find(error.as_ref()).is_some());
-        match Disposition::of(error.as_ref()) {
-            Disposition::Retry => assert!(is_retried, "{error:#}"),
-            Disposition::DeadLetter => assert!(!is_retried, "{error:#}"),
-        }
+fn unix_times_are_read_from_integers_floats_and_quoted_numbers() {
+    for text in ["1760000000", "1760000000.0", "1.76e9", r#""1760000000""#] {
+        assert_eq!(serde_json::from_str::<UnixSeconds>(text).unwrap(), UnixSeconds(1_760_000_000), "{text}");
+        assert_eq!(serde_json::from_str::<UnixMillis>(text).unwrap(), UnixMillis(1_760_000_000), "{text}");
     }
-}
-
-/// Checked by the compiler.
-fn types_keep_their_traits() {
-    fn is_shareable<T: Clone + Debug + Send + Sync + Unpin + std::panic::UnwindSafe + 'static>() {}
-    fn is_plain<T: Copy + Debug + Eq + Hash + Send + Sync>() {}
-    is_shareable::<(Claim, Catalog, Batch<u8>)>();
-    is_plain::<(Outcome<u8>, Disposition, UnixSeconds, UnixMillis)>();
+    for text in ["null", "true", r#""soon""#, "1e30"] {
+        assert!(serde_json::from_str::<UnixSeconds>(text).is_err(), "{text}");
+    }
+    assert_eq!(serde_json::to_string(&(UnixSeconds(1), UnixMillis(2))).unwrap(), "[1,2]");
 }

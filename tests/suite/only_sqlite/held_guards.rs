@@ -1,4 +1,4 @@
-//! An owned argument that the body does not move is held until after the commit, and need not be `Sync`.
+//! A lock guard that the body does not move is held until after the commit, and need not be `Sync`.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -42,6 +42,17 @@ async fn copy(tx: &mut SqliteTransaction<'_>, account: Locked) -> sqlx::Result<(
     query("SELECT ?").bind(account.id).execute(&mut **tx).await.map(drop)
 }
 
+#[idempotent(consumer = "arguments.change", key = "{account.id.to_string()}")]
+async fn change(_tx: &mut SqliteTransaction<'_>, mut account: Locked) -> sqlx::Result<()> {
+    account.id += 1;
+    Ok(())
+}
+
+#[idempotent(consumer = "arguments.unused", key = "{id}")]
+async fn unused(tx: &mut SqliteTransaction<'_>, id: String, _account: Locked) -> sqlx::Result<()> {
+    query("SELECT ?").bind(id).execute(&mut **tx).await.map(drop)
+}
+
 #[idempotent(consumer = "arguments.nested", key = "{job.id}")]
 async fn nested(tx: &mut SqliteTransaction<'_>, job: Job, settings: SharedSettings) -> sqlx::Result<()> {
     query("SELECT ?").bind(job.settings.fee + settings.fee).execute(&mut **tx).await?;
@@ -66,7 +77,11 @@ async fn an_argument_is_held_until_the_commit() -> sqlx::Result<()> {
     migrate(&pool).await?;
     let account = Arc::new(Mutex::new(Account { id: 1, uses: Cell::new(0) }));
     let (watched, (sender, locked_at_commit)) = (Arc::clone(&account), std::sync::mpsc::channel());
-    pool.acquire().await?.lock_handle().await?.set_commit_hook(move || sender.send(watched.try_lock().is_err()).is_ok());
+    pool.acquire()
+        .await?
+        .lock_handle()
+        .await?
+        .set_commit_hook(move || sender.send(watched.try_lock().is_err()).is_ok());
 
     let deliveries = tokio::spawn(async move {
         let lock = || Arc::clone(&account).try_lock_owned().unwrap();
@@ -74,11 +89,14 @@ async fn an_argument_is_held_until_the_commit() -> sqlx::Result<()> {
         let job = || Job { id: 1, shop: Some("a".to_owned()), runs: Cell::new(0), settings, account: lock() };
         job().method(&pool).await?;
         copy(&pool, lock()).await?;
+        change(&pool, lock()).await?;
+        assert_eq!(lock().id, 2);
+        unused(&pool, "a".to_owned(), lock()).await?;
         nested(&pool, job(), settings).await?;
         template_moves(&pool, job()).await?;
         pattern(&pool, job()).await
     });
     deliveries.await.unwrap()?;
-    assert_eq!(locked_at_commit.try_iter().collect::<Vec<_>>(), [true; 5]);
+    assert_eq!(locked_at_commit.try_iter().collect::<Vec<_>>(), [true; 7]);
     Ok(())
 }

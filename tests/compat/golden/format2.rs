@@ -1,4 +1,4 @@
-//! The handlers and messages that wrote the fixtures. This file also compiles against `e586409`.
+//! The handlers and messages that wrote `fixtures/format1` and `fixtures/format2`.
 
 use idempotent_runtime::{Database, KeyPart, Outcome, UnixMillis, idempotent};
 use serde::{Deserialize, Serialize};
@@ -37,18 +37,18 @@ pub(crate) struct Receipt {
 }
 
 #[idempotent(key = "{id}", retention = "36500d")]
-pub(crate) async fn plain<DB: Database>(tx: &mut Transaction<'_, DB>, id: &str) -> sqlx::Result<()> {
+pub(crate) async fn plain<DB: Database>(_tx: &mut Transaction<'_, DB>, id: &str) -> sqlx::Result<()> {
     Ok(())
 }
 
 #[idempotent(key = "{id}", retention = "1s")]
-pub(crate) async fn short_lived<DB: Database>(tx: &mut Transaction<'_, DB>, id: &str) -> sqlx::Result<()> {
+pub(crate) async fn short_lived<DB: Database>(_tx: &mut Transaction<'_, DB>, id: &str) -> sqlx::Result<()> {
     Ok(())
 }
 
 #[idempotent(key = "order-{id}:{kind}/{{{line}}}", consumer = "shop.ship", sender = "{tenant}", retention = "36500d")]
 async fn ship<DB: Database>(
-    tx: &mut Transaction<'_, DB>,
+    _tx: &mut Transaction<'_, DB>,
     tenant: &str,
     id: OrderId,
     kind: Kind,
@@ -58,23 +58,23 @@ async fn ship<DB: Database>(
 }
 
 #[idempotent(key = "{cmd.id}", sender = "stripe", fingerprint = "{cmd.cents}/{cmd.note}", replay, retention = "36500d")]
-pub(crate) async fn pay<DB: Database>(tx: &mut Transaction<'_, DB>, cmd: &Payment) -> sqlx::Result<Receipt> {
+pub(crate) async fn pay<DB: Database>(_tx: &mut Transaction<'_, DB>, cmd: &Payment) -> sqlx::Result<Receipt> {
     Ok(Receipt { cents: cmd.cents, note: cmd.note.map(str::to_owned) })
 }
 
 #[idempotent(key = "{id}", each = "id in ids", retention = "36500d")]
-pub(crate) async fn import<DB: Database>(tx: &mut Transaction<'_, DB>, ids: Vec<u32>) -> sqlx::Result<Vec<u32>> {
+pub(crate) async fn import<DB: Database>(_tx: &mut Transaction<'_, DB>, ids: Vec<u32>) -> sqlx::Result<Vec<u32>> {
     Ok(ids)
 }
 
 #[idempotent(sequence(entity = "{topic}/0", number = "offset"))]
-pub(crate) async fn consume<DB: Database>(tx: &mut Transaction<'_, DB>, topic: &str, offset: i64) -> sqlx::Result<()> {
+pub(crate) async fn consume<DB: Database>(_tx: &mut Transaction<'_, DB>, topic: &str, offset: i64) -> sqlx::Result<()> {
     Ok(())
 }
 
 #[idempotent(key = "{id}", sequence(entity = "{sensor}", number = "at"), retention = "36500d")]
 pub(crate) async fn observe<DB: Database>(
-    tx: &mut Transaction<'_, DB>,
+    _tx: &mut Transaction<'_, DB>,
     id: &str,
     sensor: &str,
     at: UnixMillis,
@@ -97,7 +97,7 @@ pub(crate) async fn deliver_all<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<V
     for payment in &PAYMENTS {
         outcomes.push(pay(pool, payment).await?.as_str());
     }
-    outcomes.extend(import(pool, vec![1, 2]).await?.outcomes.iter().map(|outcome| outcome.as_str()));
+    outcomes.extend(import(pool, vec![1, 2]).await?.outcomes.iter().map(Outcome::as_str));
     outcomes.push(consume(pool, "eu/orders", 41).await?.as_str());
     outcomes.push(consume(pool, "posts", SNOWFLAKE).await?.as_str());
     outcomes.push(observe(pool, "reading_1", "boiler", OBSERVED_AT).await?.as_str());

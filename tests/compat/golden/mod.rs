@@ -1,0 +1,8 @@
+//! Programs whose stored results never change.
+//!
+//! Edit their code to follow the API, but keep every name, message and expected value. If a result differs, fix the library.
+
+pub(crate) mod format2;
+pub(crate) mod format3;
+mod snapshot;
+mod values;

@@ -147,7 +147,7 @@ pub use api::join::{join, join_each};
 pub use api::migrate::migrate;
 #[cfg(feature = "postgres")]
 pub use api::migrate::migrate_in;
-pub use api::position::{position, position_of};
+pub use api::position::position_of;
 pub use api::purge::{purge, purge_every};
 #[cfg(feature = "postgres")]
 pub use api::purge_in::purge_in;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use idempotent_runtime::{Database, Error, Outcome, position, purge};
+use idempotent_runtime::{Database, Error, Outcome, Template, position_of, purge};
 use sqlx::migrate::{Migrate, Migrator};
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, MySql, Pool, Postgres, Row as _, Sqlite};
@@ -144,7 +144,8 @@ pub(crate) async fn assert_fixture_is_effective<DB: Engine>(pool: &Pool<DB>) {
         assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
     }
 
-    assert_eq!(position(pool, "tests.consume", "", "eu%2Forders/0").await.unwrap(), Some(41));
+    let entity = Template::new("{topic}/0", &[&"eu/orders"]).unwrap();
+    assert_eq!(position_of(pool, "tests.consume", "", entity).await.unwrap(), Some(41));
     for (topic, last) in [("eu/orders", 41), ("posts", SNOWFLAKE)] {
         assert_eq!(consume(pool, topic, last - 1).await.unwrap(), Outcome::Stale);
         assert_eq!(consume(pool, topic, last + 1).await.unwrap(), Outcome::Processed(()));

@@ -1,6 +1,6 @@
 //! Positions whose number format 1 stored in nanoseconds.
 
-use idempotent_runtime::{Claim, Outcome, UnixMillis, deliver_each, join, position};
+use idempotent_runtime::{Claim, Outcome, UnixMillis, deliver_each, join, position_of};
 
 use crate::format1::upgraded;
 use crate::golden::format2::{OBSERVED_AT, SNOWFLAKE, observe};
@@ -31,7 +31,7 @@ async fn timestamp_positions_keep_their_order<DB: Engine>() {
         let outcome = observe(&db.pool, &offset.to_string(), "boiler", UnixMillis(OBSERVED_AT.0 + offset)).await;
         assert_eq!(outcome.unwrap(), expected, "{offset}");
     }
-    assert_eq!(position(&db.pool, "tests.observe", "", "boiler").await.unwrap(), Some((OBSERVED_AT.0 + 3) * 1000));
+    assert_eq!(position_of(&db.pool, "tests.observe", "", "boiler").await.unwrap(), Some((OBSERVED_AT.0 + 3) * 1000));
 }
 
 async fn timestamp_positions_keep_their_order_in_a_batch<DB: Engine>() {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use idempotent_runtime::{Claim, deliver_each, migrate, position_of, purge};
+use idempotent_runtime::{Claim, deliver_each, join, migrate, position_of, purge};
 use sqlx::Pool;
 
 use crate::engine::{Engine, rows};
@@ -46,8 +46,9 @@ pub(crate) async fn run<DB: Engine>(pool: &Pool<DB>) {
     assert_eq!(rows(pool, "SELECT id FROM effects").await.len(), processed + 1);
 
     let mut tx = pool.begin().await.unwrap();
+    let claim = Claim::new("copies", "inserted").unwrap();
     for expected in [true, false] {
-        assert_eq!(Claim::new("copies", "inserted").unwrap().insert(&mut tx).await.unwrap(), expected);
+        assert_eq!(join(&mut tx, &claim, async |_| Ok::<_, sqlx::Error>(())).await.unwrap().is_processed(), expected);
     }
     tx.commit().await.unwrap();
     purge_many(pool).await;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use idempotent_runtime::{Claim, Error, deliver, replay};
+use idempotent_runtime::{Claim, Error, deliver, join, replay};
 use serde_json::Value;
 use servers::eventually;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -73,7 +73,8 @@ async fn the_endpoint_answers_as_the_table_says() {
     assert_eq!(post(Some("new"), "{").await.0, 400);
 
     let mut first = db.app.begin().await.unwrap();
-    Claim::new("tests-docs.create_payment", "running").unwrap().sender(1).insert(&mut first).await.unwrap();
+    let running = Claim::new("tests-docs.create_payment", "running").unwrap().sender(1);
+    join(&mut first, &running, async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
     assert_eq!(post(Some("running"), BODY).await.0, 409);
     first.rollback().await.unwrap();
 

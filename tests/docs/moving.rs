@@ -6,7 +6,7 @@ mod rollback;
 mod stored_event;
 mod stored_failures;
 
-use idempotent_runtime::{deliver, purge, replay, testing};
+use idempotent_runtime::{deliver, join, purge, replay, testing};
 use servers::eventually;
 use sqlx::pool::PoolOptions;
 
@@ -249,10 +249,15 @@ async fn rejected_rows_are_reported_and_answered_from_the_old_table() {
 }
 
 #[tokio::test]
-async fn an_inserted_claim_has_no_response_to_replay() {
+async fn a_claim_from_an_empty_body_has_no_response_to_replay() {
     let db = Fixture::new().await;
     let mut tx = db.app.begin().await.unwrap();
-    assert!(payment_claim(1, "k").unwrap().insert(&mut tx).await.unwrap());
+    assert!(
+        join(&mut tx, &payment_claim(1, "k").unwrap(), async |_| Ok::<_, sqlx::Error>(()))
+            .await
+            .unwrap()
+            .is_processed()
+    );
     tx.commit().await.unwrap();
 
     assert_eq!(pay(&db.app, 1, "k", 500).await.unwrap(), Outcome::Duplicate);

@@ -18,7 +18,7 @@ mod tenant_in_both_sets;
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use idempotent_runtime::{Claim, Error, Outcome, migrate, position, purge, replay};
+use idempotent_runtime::{Claim, Error, Outcome, migrate, position_of, purge, replay};
 use servers::{Database, Server, eventually};
 use sqlx::{AssertSqlSafe, ColumnIndex, Decode, Executor, MySqlPool, Pool, Row as _, SqlitePool, Type};
 
@@ -177,7 +177,7 @@ where
     assert_eq!(first_column(&doubled).await, ["twice"]);
     assert_eq!(deliver(claim(NEW, "once")).await, Outcome::Replayed(1));
     for (entity, number) in [("order-7", 5), ("order-8", 6), ("order-9", 5)] {
-        assert_eq!(position(pool, NEW, "stripe", entity).await.unwrap(), Some(number), "{entity}");
+        assert_eq!(position_of(pool, NEW, "stripe", entity).await.unwrap(), Some(number), "{entity}");
     }
 }
 

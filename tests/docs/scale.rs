@@ -1,6 +1,6 @@
 //! The partition script, which the scaling page describes.
 
-use idempotent_runtime::{Claim, Outcome, migrate, purge, replay};
+use idempotent_runtime::{Claim, Outcome, join, migrate, purge, replay};
 use servers::{Server, Subscription, eventually, psql};
 use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 
@@ -78,7 +78,7 @@ async fn a_claim_in_flight_is_kept_at_every_default_isolation_level() {
     for level in ["read committed", "repeatable read", "serializable"] {
         let db = Fixture::new().await;
         let mut delivery = db.app.begin().await.unwrap();
-        Claim::new("partitions", 1).unwrap().insert(&mut delivery).await.unwrap();
+        join(&mut delivery, &Claim::new("partitions", 1).unwrap(), async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
 
         let mut session = db.owner.acquire().await.unwrap();
         session.execute(AssertSqlSafe(format!("SET default_transaction_isolation = '{level}'"))).await.unwrap();

@@ -1,6 +1,6 @@
 //! Checks that run in both builds. `sender` keeps the rows of one build apart from the other's.
 
-use idempotent_runtime::{Claim, Error, JsonExt as _, Outcome, UnixSeconds, deliver, position};
+use idempotent_runtime::{Claim, Error, JsonExt as _, Outcome, UnixSeconds, deliver, position_of};
 use serde_json::{Value, json};
 use sqlx::SqlitePool;
 
@@ -62,7 +62,7 @@ pub(crate) async fn check_fields(pool: &SqlitePool, sender: &str) {
     ] {
         let claim = Claim::in_sequence("time", text, parse(text).timestamp()).expect(text);
         submit(pool, claim.sender(sender)).await.unwrap();
-        assert_eq!(position(pool, "time", sender, text).await.unwrap(), Some(micros), "{text}");
+        assert_eq!(position_of(pool, "time", sender, text).await.unwrap(), Some(micros), "{text}");
 
         let seconds = Some(UnixSeconds(micros / 1_000_000));
         assert_eq!(serde_json::from_str(text).ok(), seconds, "{text}");

@@ -49,7 +49,7 @@ async fn joined(tx: &mut Transaction<'_, Db>, id: u8) -> sqlx::Result<()> {
 
 const HAND_WRITTEN: &str = r#"let mut tx = pool.begin().await?; sqlx::query("").execute(&mut *tx).await?; tx.commit()"#;
 
-const CALLS: [&str; 9] = [
+const CALLS: [&str; 8] = [
     "keyed(pool, 1)",
     "replayed(pool, 1)",
     "each(pool, vec![1])",
@@ -57,7 +57,6 @@ const CALLS: [&str; 9] = [
     "purge(pool)",
     "purge_every(pool.clone(), Default::default())",
     "migrate(pool)",
-    r#"position(pool, "", "", "")"#,
     r#"position_of(pool, "", "", 1)"#,
 ];
 

@@ -27,7 +27,9 @@ use crate::store::rows::PrimaryKey;
 ///
 /// # Errors
 ///
-/// Returns [`Error::MissingKey`](crate::Error::MissingKey) if a part is absent or blank, and the errors of [`position`].
+/// Returns [`Error::MissingKey`](crate::Error::MissingKey) if a part is absent or blank,
+/// [`Error::InvalidConsumer`](crate::Error::InvalidConsumer) for an invalid name,
+/// [`Error::NotMigrated`](crate::Error::NotMigrated) if the table is missing, and database errors.
 pub fn position_of<DB: Database>(
     pool: &Pool<DB>,
     consumer: &'static str,
@@ -40,26 +42,10 @@ pub fn position_of<DB: Database>(
         claim = claim.sender(sender);
     }
     async move {
-        let Claim { sender, position: stored, .. } = claim.validate()?;
-        position(pool, consumer, &sender, &stored.map(|stored| stored.entity).unwrap_or_default()).await
+        let Claim { sender, position, .. } = claim.validate()?;
+        let entity = position.map(|position| position.entity).unwrap_or_default();
+        let key = PrimaryKey { consumer, sender: &sender, name: &entity };
+        let stored = read(pool, async |connection| DB::fetch_position(connection, key).await).await;
+        Ok(stored.map_err(map_table_error::<DB>)?.map(|position| position.number))
     }
-}
-
-/// Works like [`position_of`], for a sender and an entity that are written as they are in the table.
-///
-/// Pass `""` as `sender` if the handler has none. `entity` is in stored form: within each part, the template's
-/// punctuation and everything but visible ASCII is percent-encoded. A timestamp is returned in microseconds.
-///
-/// # Errors
-///
-/// Returns database errors, and [`Error::NotMigrated`](crate::Error::NotMigrated) if the table is missing.
-pub async fn position<DB: Database>(
-    pool: &Pool<DB>,
-    consumer: &str,
-    sender: &str,
-    entity: &str,
-) -> sqlx::Result<Option<i64>> {
-    let key = PrimaryKey { consumer, sender, name: entity };
-    let stored = read(pool, async |connection| DB::fetch_position(connection, key).await).await;
-    Ok(stored.map_err(map_table_error::<DB>)?.map(|position| position.number))
 }

@@ -135,22 +135,20 @@ async fn a_filter_that_acts_on_another_object_credits_no_purchase_again() {
 #[tokio::test]
 async fn a_longer_retention_covers_the_claims_that_were_purged() {
     let db = Fixture::new().await;
-    let pay_with_insert = async |id: &str| {
+    let pay_joined = async |id: &str| {
         let mut tx = db.app.begin().await.unwrap();
-        if order(id).insert(&mut tx).await.unwrap() {
-            tx.execute(PAY).await.unwrap();
-        }
+        join(&mut tx, &order(id), async |tx| tx.execute(PAY).await).await.unwrap();
         tx.commit().await.unwrap();
     };
-    pay_with_insert("purged").await;
+    pay_joined("purged").await;
     db.purge_after_days(8).await;
-    pay_with_insert("kept").await;
+    pay_joined("kept").await;
 
     extend(&db).await;
     import(&db, &["purged", "kept"]).await;
     db.purge_after_days(20).await;
     for id in ["purged", "kept", "new"] {
-        pay_with_insert(id).await;
+        pay_joined(id).await;
     }
     assert_eq!(db.count("payments").await, 3);
 }

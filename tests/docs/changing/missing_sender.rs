@@ -34,7 +34,7 @@ async fn after_step_4() -> Fixture {
     for consumer in CONSUMERS {
         db.execute(&Recipes::read().delete_claims.replace("shop.fulfil", consumer)).await;
         let mut tx = db.app.begin().await.unwrap();
-        claim(consumer, 5, Some("storefront")).insert(&mut tx).await.unwrap();
+        join(&mut tx, &claim(consumer, 5, Some("storefront")), async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
         tx.commit().await.unwrap();
     }
     db

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use idempotent_runtime::{Claim, Database, Outcome, deliver, position};
+use idempotent_runtime::{Claim, Database, Outcome, deliver, position_of};
 use sqlx::{AssertSqlSafe, Executor, Pool};
 
 use super::{NEW, OLD};
@@ -42,11 +42,11 @@ where
     run(convert).await;
     run(convert).await;
     for number in nanos {
-        let converted = position(pool, "shop.orders", "", &number.to_string()).await.unwrap();
+        let converted = position_of(pool, "shop.orders", "", number).await.unwrap();
         assert_eq!(converted, Some(number / 1000), "{number}");
     }
-    assert_eq!(position(pool, "shop.orders", "", "current").await.unwrap(), Some(MICROS));
-    assert_eq!(position(pool, "shop.versions", "", "integer").await.unwrap(), Some(40));
+    assert_eq!(position_of(pool, "shop.orders", "", "current").await.unwrap(), Some(MICROS));
+    assert_eq!(position_of(pool, "shop.versions", "", "integer").await.unwrap(), Some(40));
 
     // Integers are merged as they are.
     store(OLD, "version", 40, -1).await;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, Error, Outcome, deliver, migrate, migrate_in, position, purge, replay};
+use idempotent_runtime::{Claim, Error, Outcome, deliver, migrate, migrate_in, position_of, purge, replay};
 use sqlx::{AssertSqlSafe, Executor as _, PgPool, Row as _};
 
 use crate::fixture::{Fixture, grants, recipe};
@@ -106,7 +106,7 @@ async fn repair(old_path: &str, new_path: &str, kept_payment: i64) {
         assert_eq!(book(&service, ledger, 3).await.unwrap(), PROCESSED, "{ledger}");
     }
     assert_eq!(other_service(&db.app).await, Outcome::Duplicate);
-    assert_eq!(position(&db.app, "mail.send", "", "behind").await.unwrap(), Some(1));
+    assert_eq!(position_of(&db.app, "mail.send", "", "behind").await.unwrap(), Some(1));
     assert_eq!(other_service(&service).await, PROCESSED, "the other service's rows were not copied");
 }
 

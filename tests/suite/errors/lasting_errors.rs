@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use idempotent_runtime::{Error, deliver, is_transient, join, position};
+use idempotent_runtime::{Error, deliver, is_transient, join, position_of};
 use sqlx::Executor as _;
 use sqlx::error::{DatabaseError, ErrorKind};
 use sqlx::pool::PoolOptions;
@@ -34,7 +34,7 @@ async fn a_read_that_fails_on_a_live_connection_is_not_retried() {
     let world = World::with(counting_attempts(&ATTEMPTS)).await;
     world.run("DROP TABLE processed_messages_positions").await;
     ATTEMPTS.store(0, Ordering::Relaxed);
-    let error = position(&world.pool, "tests", "", "a").await.unwrap_err();
+    let error = position_of(&world.pool, "tests", "", "a").await.unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
     assert_eq!(ATTEMPTS.load(Ordering::Relaxed), 1);
 }

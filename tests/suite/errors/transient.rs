@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use crate::Db;
 use crate::suite::harness::wrappers::{assert_classified, failure_of};
-use crate::suite::harness::{World, claim, deliver_to, record};
+use crate::suite::harness::{World, claim, claim_in, deliver_to, record};
 
 #[tokio::test]
 async fn constraint_violations_and_bad_statements_are_not_transient() {
@@ -83,7 +83,7 @@ async fn failed_requests_get_their_status() {
     assert_classified(false, 500, async || replay(&world.pool, &claim("large"), large).await.unwrap_err()).await;
 
     let mut first = world.pool.begin().await.unwrap();
-    claim("running").insert(&mut first).await.unwrap();
+    claim_in(&mut first, &claim("running")).await.unwrap();
     assert_classified(true, 409, async || request(claim("running").wait(Duration::ZERO)).await.unwrap_err()).await;
 }
 

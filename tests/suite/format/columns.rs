@@ -136,23 +136,6 @@ async fn a_later_delivery_rewrites_a_position_only_if_its_number_is_applied() {
 }
 
 #[tokio::test]
-async fn insert_writes_only_a_new_claim_and_ignores_its_event_time() {
-    let world = World::new().await;
-    let insert = async |claim: Claim| {
-        let mut tx = world.pool.begin().await?;
-        claim.sender("eu").occurred_at(FUTURE).sequence("order", 5).insert(&mut tx).await?;
-        tx.commit().await
-    };
-    let first = Rows::after(&world, insert(claim("a").retention(TWO_HOURS).fingerprint(100))).await;
-    assert_eq!(first.claims, [format!("tests | eu | a | now | now+2h | random | {FINGERPRINT} | NULL")]);
-
-    backdate(&world).await;
-    let later = Rows::after(&world, insert(claim("a").fingerprint(900))).await;
-    assert_eq!(later.claims, [format!("tests | eu | a | {OLD} | {OLD} | 7 | {FINGERPRINT} | NULL")]);
-    assert_eq!(later.positions, [""; 0]);
-}
-
-#[tokio::test]
 async fn the_longest_names_are_stored_whole() {
     let world = World::new().await;
     let consumer: &str = "c".repeat(128).leak();

@@ -1,6 +1,6 @@
 //! Duplicates are logged and counted, and no other failure is reported as `Duplicate`.
 
-use idempotent_runtime::{Claim, Error, Outcome, deliver, deliver_batch, idempotent, migrate, position, purge};
+use idempotent_runtime::{Claim, Error, Outcome, deliver, deliver_batch, idempotent, migrate, position_of, purge};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use servers::log;
 use sqlx::Transaction;
@@ -111,7 +111,7 @@ async fn every_function_reports_missing_tables() {
         deliver(&world.pool, &claim, async |tx| record(tx, "m").await).await.map(drop),
         from_tenants(&world.pool, "t", vec![1, 2]).await.map(drop),
         purge(&world.pool).await.map(drop),
-        position(&world.pool, "tests", "", "m").await.map(drop),
+        position_of(&world.pool, "tests", "", "m").await.map(drop),
     ] {
         let error = result.unwrap_err();
         assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");

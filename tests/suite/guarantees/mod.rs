@@ -1,7 +1,6 @@
 //! What holds for every handler, whatever its options, and what that assumes about sqlx.
 
 mod atomicity;
-mod claim_insert;
 mod consumer_names;
 mod consumers;
 mod duplicates;

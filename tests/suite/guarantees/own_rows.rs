@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use idempotent_runtime::{
-    Claim, Error, Isolation, Outcome, Ties, deliver, deliver_each, join, join_each, join_replay, position, purge,
+    Claim, Error, Isolation, Outcome, Ties, deliver, deliver_each, join, join_each, join_replay, position_of, purge,
     replay, replay_batch, testing,
 };
 use sqlx::{AssertSqlSafe, Executor as _};
@@ -50,13 +50,12 @@ enum Call {
     Batch,
     /// The body runs this statement.
     Ending(&'static str),
-    Insert,
     Position,
 }
 
 /// Returns the calls in order, each with its messages and its result.
 fn calls() -> Vec<(Call, Vec<Claim>, &'static str)> {
-    use Call::{Batch, Deliver, Each, Ending, Insert, Join, JoinEach, JoinReplay, Position, Replay};
+    use Call::{Batch, Deliver, Each, Ending, Join, JoinEach, JoinReplay, Position, Replay};
 
     let next = |name, number| entity(name, number).consecutive_from(1);
     vec![
@@ -89,8 +88,8 @@ fn calls() -> Vec<(Call, Vec<Claim>, &'static str)> {
         (Ending("ROLLBACK"), vec![key("l")], "claim_kept: false"),
         (Ending("COMMIT"), vec![entity("m", 1)], "claim_kept: true"),
         (Ending("ROLLBACK"), vec![entity("n", 1)], "claim_kept: false"),
-        (Insert, vec![key("o")], "true"),
-        (Insert, vec![key("o")], "false"),
+        (Join, vec![key("o")], "Processed(0)"),
+        (Join, vec![key("o")], "Duplicate"),
     ]
 }
 
@@ -121,8 +120,7 @@ async fn make_call(world: &World, call: Call, claims: &[Claim]) -> sqlx::Result<
         Call::Each => list(deliver_each(pool, messages, body_of_each).await?.outcomes),
         Call::JoinEach => list(join_each(&mut tx, messages, body_of_each).await?.outcomes),
         Call::Batch => deliver_failing(world, claims, 1).await.join(" "),
-        Call::Insert => claim.insert(&mut tx).await?.to_string(),
-        Call::Position => format!("{:?}", position(pool, "tests", "own", claim.stored_entity()?).await?),
+        Call::Position => format!("{:?}", position_of(pool, "tests", "own", claim.stored_entity()?).await?),
     };
     tx.commit().await?;
     Ok(result)

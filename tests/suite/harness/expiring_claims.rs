@@ -8,7 +8,7 @@ use sqlx::pool::PoolOptions;
 use tokio::time::sleep;
 
 use crate::Db;
-use crate::suite::harness::{World, claim};
+use crate::suite::harness::{World, claim, claim_in};
 
 /// Far more batches than any test's backlog needs.
 const MAX_BATCHES: u32 = 200;
@@ -29,7 +29,7 @@ pub(crate) async fn pool_with_expiring_claims(world: &World, begin: &'static str
         Box::pin(async move {
             let claim = claim(&format!("new{batch}")).retention(Duration::ZERO);
             let mut tx = service.begin_with(begin).await.unwrap();
-            assert!(claim.insert(&mut tx).await.unwrap());
+            assert!(claim_in(&mut tx, &claim).await.unwrap());
             tx.commit().await.unwrap();
             sleep(MOMENT).await;
             Ok(true)

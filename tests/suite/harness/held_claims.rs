@@ -7,7 +7,7 @@ use idempotent_runtime::Error;
 use sqlx::{Pool, Transaction};
 
 use crate::Db;
-use crate::suite::harness::{World, claim};
+use crate::suite::harness::{World, claim, claim_in};
 
 /// How late a delivery may give up on a busy machine. With a short `wait` added, it is still less than the default.
 pub(crate) const SLACK: Duration = Duration::from_millis(4500);
@@ -16,7 +16,7 @@ pub(crate) const SLACK: Duration = Duration::from_millis(4500);
 pub(crate) async fn hold(world: &World, keys: &[&str]) -> Transaction<'static, Db> {
     let mut holder = Pool::<Db>::connect(world.database.url()).await.unwrap().begin().await.unwrap();
     for key in keys {
-        assert!(claim(key).insert(&mut holder).await.unwrap());
+        assert!(claim_in(&mut holder, &claim(key)).await.unwrap());
     }
     holder
 }

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
-use idempotent_runtime::{Claim, Outcome, deliver, is_transient};
+use idempotent_runtime::{Claim, Outcome, deliver, is_transient, join};
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _, Pool, Transaction};
 use tokio::process::{Child, Command};
@@ -203,6 +203,11 @@ where
     F: AsyncFnOnce(&mut Tx<'_>) -> sqlx::Result<()>,
 {
     deliver(pool, &claim(key), handler).await
+}
+
+/// Claims a message in `tx` without any effect, and returns whether it was new.
+pub(crate) async fn claim_in(tx: &mut Tx<'_>, claim: &Claim) -> sqlx::Result<bool> {
+    Ok(Box::pin(join(tx, claim, async |_| Ok::<_, sqlx::Error>(()))).await?.is_processed())
 }
 
 /// Delivers eight overlapping copies of a message, retries their transient errors, and counts those that are processed.

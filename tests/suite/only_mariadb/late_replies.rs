@@ -1,6 +1,6 @@
 //! After a body has cancelled a ping, sqlx gives each request the reply to the one before it.
 
-use idempotent_runtime::{Outcome, position, replay, replay_batch, testing};
+use idempotent_runtime::{Outcome, position_of, replay, replay_batch, testing};
 use sqlx::Connection as _;
 use sqlx::pool::PoolOptions;
 
@@ -17,7 +17,7 @@ async fn cancel_ping(tx: &mut Tx<'_>) {
 async fn use_statements(world: &World) {
     replay(&world.pool, &claim("first").sender(fastrand::u64(..)), async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
     testing::stored(&world.pool).await.unwrap();
-    position(&world.pool, "tests", "", "none").await.unwrap();
+    position_of(&world.pool, "tests", "", "none").await.unwrap();
 }
 
 #[tokio::test]

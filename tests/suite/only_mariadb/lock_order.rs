@@ -7,7 +7,7 @@ use servers::eventually;
 use tokio::time::sleep;
 
 use crate::suite::harness::held_claims::hold;
-use crate::suite::harness::{World, claim, record};
+use crate::suite::harness::{World, claim, claim_in, record};
 
 async fn waits_for_a_lock(world: &World, session: i64) -> bool {
     // The server refreshes this table only after nobody has read it for 100 ms.
@@ -29,7 +29,7 @@ async fn joined_calls_with_the_same_keys_in_opposite_order_do_not_deadlock() {
         () = eventually("the call waits", async || waits_for_a_lock(&world, session).await) => {}
     }
 
-    assert!(claim("b").insert(&mut first).await.unwrap());
+    assert!(claim_in(&mut first, &claim("b")).await.unwrap());
     first.commit().await.unwrap();
     assert_eq!(waiting.await.unwrap().output, None);
 }

@@ -6,8 +6,8 @@ use idempotent_runtime::{deliver, migrate};
 use servers::Server;
 use sqlx::{Executor as _, MySqlPool, Row as _};
 
-use crate::suite::harness::claim;
 use crate::suite::harness::results::labels;
+use crate::suite::harness::{claim, claim_in};
 
 #[tokio::test]
 async fn a_delivery_that_may_not_wait_spends_no_second_on_the_lock() {
@@ -15,7 +15,7 @@ async fn a_delivery_that_may_not_wait_spends_no_second_on_the_lock() {
     let pool = MySqlPool::connect(server.database().await.url()).await.unwrap();
     migrate(&pool).await.unwrap();
     let mut holder = pool.begin().await.unwrap();
-    claim("m").insert(&mut holder).await.unwrap();
+    claim_in(&mut holder, &claim("m")).await.unwrap();
 
     let result = deliver(&pool, &claim("m").wait(Duration::ZERO), async |_| Ok(())).await;
     assert_eq!(labels(&[result]), ["InProgress"]);

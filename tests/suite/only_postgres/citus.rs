@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idempotent_runtime::{Error, Outcome, deliver, idempotent, migrate, position, purge, purge_in};
+use idempotent_runtime::{Error, Outcome, deliver, idempotent, migrate, position_of, purge, purge_in};
 use sqlx::PgTransaction;
 use tokio::time::timeout;
 
@@ -84,8 +84,8 @@ async fn batch_and_purge_span_workers() {
         }
     }
     assert_eq!(world.number("SELECT count(*) FROM credits").await, TENANTS - 1);
-    assert_eq!(position(&world.pool, "tests.credit_tenant", "4", "4").await.unwrap(), Some(1));
-    assert_eq!(position(&world.pool, "tests.credit_tenant", "5", "5").await.unwrap(), None);
+    assert_eq!(position_of(&world.pool, "tests.credit_tenant", "4", "4").await.unwrap(), Some(1));
+    assert_eq!(position_of(&world.pool, "tests.credit_tenant", "5", "5").await.unwrap(), None);
 
     world.run("UPDATE processed_messages SET expires_at = '2001-01-01' WHERE sender <> '0'").await;
     assert_eq!(purge(&world.pool).await.unwrap(), 10);

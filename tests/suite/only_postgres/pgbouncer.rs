@@ -1,6 +1,6 @@
 //! Deliveries through PgBouncer.
 
-use idempotent_runtime::{deliver, position, replay};
+use idempotent_runtime::{deliver, position_of, replay};
 use servers::{Server, eventually};
 use sqlx::PgPool;
 use sqlx::pool::PoolOptions;
@@ -27,7 +27,7 @@ async fn transaction_pooling_gives_one_effect_per_message() {
                 let delivery = deliver(&pool, &claim, async |tx| record(tx, &key).await);
                 let polls = if client == 0 { fastrand::usize(1..40) } else { usize::MAX };
                 drop_after(polls, delivery).await.transpose().unwrap();
-                position(&pool, "tests", "", "none").await.unwrap();
+                position_of(&pool, "tests", "", "none").await.unwrap();
             }
         });
     }

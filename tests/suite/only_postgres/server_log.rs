@@ -4,7 +4,7 @@ use idempotent_runtime::{Outcome, migrate};
 use servers::Server;
 use sqlx::PgPool;
 
-use crate::suite::harness::{claim, deliver_to};
+use crate::suite::harness::{claim, claim_in, deliver_to};
 
 #[tokio::test]
 async fn duplicate_leaves_no_log_entry_or_dead_row() {
@@ -17,7 +17,7 @@ async fn duplicate_leaves_no_log_entry_or_dead_row() {
     for _ in 0..10 {
         assert_eq!(deliver("m").await, Outcome::Duplicate);
         let mut transaction = pool.begin().await.unwrap();
-        assert!(!claim("m").insert(&mut transaction).await.unwrap());
+        assert!(!claim_in(&mut transaction, &claim("m")).await.unwrap());
     }
     assert!(deliver("next").await.is_processed());
     // Dead rows would occupy the slots between the two live rows.

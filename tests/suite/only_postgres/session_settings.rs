@@ -3,13 +3,13 @@
 use idempotent_runtime::Error;
 use sqlx::Executor as _;
 
-use crate::suite::harness::{World, beginning_with, claim, deliver_to, record};
+use crate::suite::harness::{World, beginning_with, claim, claim_in, deliver_to, record};
 
 #[tokio::test]
 async fn shorter_statement_timeout_still_returns_in_progress() {
     let world = World::with(beginning_with("SET statement_timeout = '1s'")).await;
     let mut holder = world.pool.begin().await.unwrap();
-    assert!(claim("m").insert(&mut holder).await.unwrap());
+    assert!(claim_in(&mut holder, &claim("m")).await.unwrap());
     let error = world.deliver("m").await.unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::InProgress { .. })), "{error}");
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idempotent_runtime::position;
+use idempotent_runtime::position_of;
 use tokio::task::JoinSet;
 
 use crate::suite::harness::World;
@@ -17,7 +17,7 @@ async fn cancelled_position_lookups_do_not_leak_connections() {
         lookups.spawn(async move {
             for lookup in 0..400 {
                 let limit = Duration::from_micros((task * 400 + lookup) * 7919 % 4000);
-                let _ = tokio::time::timeout(limit, position(&pool, "tests", "", "entity")).await;
+                let _ = tokio::time::timeout(limit, position_of(&pool, "tests", "", "entity")).await;
             }
         });
     }

@@ -10,24 +10,24 @@ use tokio::sync::Barrier;
 use crate::Db;
 use crate::suite::harness::held_claims::{assert_gives_up_after, hold};
 use crate::suite::harness::results::labels;
-use crate::suite::harness::{Tx, World, beginning_with, claim, deliver_to, record, settings};
+use crate::suite::harness::{Tx, World, beginning_with, claim, claim_in, deliver_to, record, settings};
 
-/// Covers both `deliver` and `Claim::insert`.
+/// Covers both `deliver` and `join`.
 #[tokio::test]
 async fn claim_wait_times_out_and_restores_settings() {
     let world = World::with(beginning_with(crate::SET_LIMIT)).await;
     let mut holder = world.pool.begin().await.unwrap();
-    assert!(claim("m").insert(&mut holder).await.unwrap());
+    assert!(claim_in(&mut holder, &claim("m")).await.unwrap());
 
     let default_wait = Duration::from_secs(5);
-    let insert = async {
+    let joined = async {
         let mut transaction = world.pool.begin().await.unwrap();
         let before = settings(&mut *transaction).await;
-        assert_gives_up_after(default_wait, claim("m").insert(&mut transaction)).await;
+        assert_gives_up_after(default_wait, claim_in(&mut transaction, &claim("m"))).await;
         transaction.rollback().await.unwrap();
         assert_eq!(settings(&world.pool).await, before);
     };
-    tokio::join!(assert_gives_up_after(default_wait, world.deliver("m")), insert);
+    tokio::join!(assert_gives_up_after(default_wait, world.deliver("m")), joined);
     holder.rollback().await.unwrap();
     assert!(world.deliver("m").await.unwrap().is_processed());
 }

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
-use idempotent_runtime::{Disposition, is_transient, position};
+use idempotent_runtime::{Disposition, is_transient, position_of};
 use servers::{Cut, Proxy, eventually};
 use sqlx::pool::PoolOptions;
 use tokio::time::timeout;
 
 use crate::Db;
-use crate::suite::harness::{World, advance_clock, claim, deliver_to, random, record};
+use crate::suite::harness::{World, advance_clock, claim, claim_in, deliver_to, random, record};
 
 #[tokio::test]
 async fn killed_connection_rolls_back() {
@@ -75,7 +75,7 @@ async fn concurrent_copies_on_dead_connections_have_one_effect() {
 #[tokio::test]
 async fn a_read_is_retried_on_a_dead_connection() {
     let world = with_dead_connections().await;
-    assert_eq!(position(&world.pool, "tests", "", "a").await.unwrap(), None);
+    assert_eq!(position_of(&world.pool, "tests", "", "a").await.unwrap(), None);
 }
 
 #[tokio::test]
@@ -119,7 +119,7 @@ async fn cancelled_waits_do_not_leak_server_connections() {
     let world = World::with(PoolOptions::new().max_connections(4)).await;
     let others = PoolOptions::<Db>::new().max_connections(1).connect(world.database.url()).await.unwrap();
     let mut holder = others.begin().await.unwrap();
-    assert!(claim("m").insert(&mut holder).await.unwrap());
+    assert!(claim_in(&mut holder, &claim("m")).await.unwrap());
     for _ in 0..10 {
         let delivery = || timeout(Duration::from_millis(50), world.deliver("m"));
         let _ = tokio::join!(delivery(), delivery(), delivery(), delivery());
@@ -147,7 +147,7 @@ async fn retries_end_if_every_new_connection_is_lost_too() {
     });
     let pool = options.connect_lazy(&url).unwrap();
     let delivery = deliver_to(&pool, "m", async |tx| record(tx, "m").await).await.unwrap_err();
-    let read = position(&pool, "tests", "", "a").await.unwrap_err();
+    let read = position_of(&pool, "tests", "", "a").await.unwrap_err();
     assert!(is_transient(&delivery) && is_transient(&read), "{delivery}, {read}");
 }
 
@@ -161,7 +161,7 @@ async fn a_connection_that_goes_silent_during_a_read_is_replaced() {
         eventually("the connection is silent", async || !proxy.is_waiting()).await;
         advance_clock(Duration::from_mins(1)).await;
     };
-    let (result, ()) = tokio::join!(position(&pool, "tests", "", "a"), a_minute);
+    let (result, ()) = tokio::join!(position_of(&pool, "tests", "", "a"), a_minute);
     assert!(is_transient(&result.unwrap_err()));
-    assert_eq!(position(&pool, "tests", "", "a").await.unwrap(), None);
+    assert_eq!(position_of(&pool, "tests", "", "a").await.unwrap(), None);
 }

@@ -9,7 +9,7 @@ use sqlx::{AssertSqlSafe, Executor as _, Pool, Row as _};
 use tokio::time::timeout;
 
 use crate::Db;
-use crate::suite::harness::{World, claim, record};
+use crate::suite::harness::{World, claim, claim_in, record};
 
 /// Creates ten expired claims, with gaps between their keys, and one live claim.
 async fn world() -> World {
@@ -30,7 +30,7 @@ async fn purge_skips_locked_claims() {
     let row = format!("consumer = 'tests' AND sender = '' AND {} = '30'", crate::KEY);
     let hold = format!("SELECT token FROM processed_messages WHERE {row} FOR UPDATE");
     others.fetch_one(AssertSqlSafe(hold)).await.unwrap();
-    assert!(claim("35").insert(&mut others).await.unwrap());
+    assert!(claim_in(&mut others, &claim("35")).await.unwrap());
     let purged = timeout(Duration::from_secs(4), purge(&world.pool)).await.expect("the purge blocked").unwrap();
     assert_eq!(purged, 9);
     others.commit().await.unwrap();

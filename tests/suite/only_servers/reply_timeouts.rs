@@ -58,8 +58,3 @@ async fn storing_and_loading_a_value_time_out() {
             .await;
     }
 }
-
-#[tokio::test]
-async fn inserting_a_claim_times_out() {
-    assert_times_out("processed_messages", async |pool| claim("new").insert(&mut pool.begin().await?).await).await;
-}

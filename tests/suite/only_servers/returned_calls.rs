@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use idempotent_runtime::{Claim, deliver, deliver_batch, deliver_each, position, replay};
+use idempotent_runtime::{Claim, deliver, deliver_batch, deliver_each, position_of, replay};
 use sqlx::pool::PoolOptions;
 use sqlx::{Executor as _, Pool};
 use tokio::runtime::Builder;
@@ -92,6 +92,6 @@ async fn after_many_stale_messages_or_a_read() {
     };
     assert_holds_no_lock(&world, "[Stale, Stale]", each).await;
 
-    let read = async |pool: &Pool<Db>| format!("{:?}", position(pool, "tests", "", "entity").await.unwrap());
+    let read = async |pool: &Pool<Db>| format!("{:?}", position_of(pool, "tests", "", "entity").await.unwrap());
     assert_holds_no_lock(&world, "Some(5)", read).await;
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use idempotent_runtime::{Error, Outcome, deliver, deliver_each, purge};
 use tokio::time::sleep;
 
-use crate::suite::harness::{World, beginning_with, claim, record};
+use crate::suite::harness::{World, beginning_with, claim, claim_in, record};
 
 const HOUR: Duration = Duration::from_hours(1);
 
@@ -60,7 +60,7 @@ async fn a_message_that_expires_while_it_waits_is_refused() {
     let world = World::new().await;
     for keys in [&["a"][..], &["a", "b"]] {
         let mut holder = world.pool.begin().await.unwrap();
-        assert!(claim("a").insert(&mut holder).await.unwrap());
+        assert!(claim_in(&mut holder, &claim("a")).await.unwrap());
 
         let time = SystemTime::now() - HOUR + TIME_LEFT;
         let messages = keys.iter().map(|key| (claim(key).retention(HOUR).wait(HOUR).occurred_at(time), ())).collect();

@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use idempotent_runtime::{
-    Claim, Disposition, Error, JsonExt as _, KeyPart, Outcome, Timestamp, UnixSeconds, deliver, idempotent, position,
+    Claim, Disposition, Error, JsonExt as _, KeyPart, Outcome, Timestamp, UnixSeconds, deliver, idempotent, position_of,
 };
 use serde_json::{Value, json};
 use sqlx::Transaction;
@@ -138,6 +138,6 @@ async fn jiff_types_are_keys_timestamps_and_numbers() {
 
     let now = now();
     assert!(on_zoned(&world.pool, 7, now.to_zoned_datetime(zone)).await.unwrap().is_processed());
-    assert_eq!(position(&world.pool, "tests.on_zoned", "", "7").await.unwrap(), Some(now.as_microsecond()));
+    assert_eq!(position_of(&world.pool, "tests.on_zoned", "", "7").await.unwrap(), Some(now.as_microsecond()));
     assert_eq!(jiff::civil::date(2026, 1, 5).key_part().as_deref(), Some("2026-01-05"));
 }

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use idempotent_runtime::{
-    Claim, Error, Outcome, Template, UnixMillis, deliver, deliver_each, idempotent, join, position, position_of,
+    Claim, Error, Outcome, Template, UnixMillis, deliver, deliver_each, idempotent, join, position_of,
 };
 use sqlx::{Executor as _, Transaction};
 use tokio::sync::oneshot;
@@ -106,19 +106,22 @@ async fn claim_kept_is_reported_only_after_an_early_commit() {
 #[tokio::test]
 async fn without_a_key_the_number_decides() {
     let world = World::new().await;
-    let last = async |entity| position(&world.pool, "tests.offsets", "kafka", entity).await.unwrap();
-    assert_eq!(last("a%2Fb/0").await, None);
+    let last = async |partition: u32| {
+        let entity = Template::new("{topic}/{partition}", &[&"a/b", &partition]).unwrap();
+        position_of(&world.pool, "tests.offsets", "kafka", entity).await.unwrap()
+    };
+    assert_eq!(last(0).await, None);
     for (offset, expected) in [(0, true), (0, false), (1, true), (0, false), (2, true)] {
         let outcome = consume(&world.pool, "a/b", 0, offset).await.unwrap();
         assert_eq!(outcome, if expected { Outcome::Processed(()) } else { Outcome::Stale }, "{offset}");
     }
-    assert_eq!(last("a%2Fb/0").await, Some(2));
-    assert_eq!(last("a%2Fb/1").await, None);
+    assert_eq!(last(0).await, Some(2));
+    assert_eq!(last(1).await, None);
     assert_eq!((world.effects().await, world.claims().await), (3, 0));
     // A claim built without the attribute uses the same table.
     let claim = Claim::in_sequence("tests.offsets", "m", 2).unwrap();
     assert!(deliver(&world.pool, &claim, async |tx| record(tx, "m").await).await.unwrap().is_processed());
-    assert_eq!(position(&world.pool, "tests.offsets", "", "m").await.unwrap(), Some(2));
+    assert_eq!(position_of(&world.pool, "tests.offsets", "", "m").await.unwrap(), Some(2));
 }
 
 #[idempotent(sequence(entity = "{topic}-{partition}", number = "offset"), sender = "{cluster}")]
@@ -165,7 +168,7 @@ async fn numbers_cover_the_whole_i64_range() {
         for expected in [Outcome::Processed(()), Outcome::Stale] {
             assert_eq!(consume(&world.pool, "t", 0, offset).await.unwrap(), expected, "{offset}");
         }
-        assert_eq!(position(&world.pool, "tests.offsets", "kafka", "t/0").await.unwrap(), Some(offset));
+        assert_eq!(position_of(&world.pool, "tests.offsets", "kafka", "t/0").await.unwrap(), Some(offset));
     }
     assert_eq!(consume(&world.pool, "t", 0, i64::MIN).await.unwrap(), Outcome::Stale);
     assert!(Claim::in_sequence("tests", "m", UnixMillis(1)).is_ok());
@@ -277,7 +280,7 @@ async fn a_batch_has_the_same_outcomes_as_single_deliveries() {
             assert_eq!(batch.outcomes, expected, "{messages:?}");
         }
         for entity in 0..3 {
-            let stored = position(&world.pool, "tests.model", &round.to_string(), &entity.to_string()).await;
+            let stored = position_of(&world.pool, "tests.model", round, entity).await;
             assert_eq!(stored.unwrap(), last.get(&entity).copied());
         }
     }

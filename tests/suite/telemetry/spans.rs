@@ -42,8 +42,6 @@ async fn each_message_has_a_span_and_each_failure_an_event() {
         let messages = ["second", "third", "fourth"].map(|key| (claim(key), ())).into();
         deliver_each(&pool, messages, async |_, _| handle(true)).await.unwrap();
     }
-    claim("plain").insert(&mut pool.begin().await.unwrap()).await.unwrap();
-    claim("ordered").sequence("a", 1).insert(&mut pool.begin().await.unwrap()).await.unwrap();
     pool.close().await;
     deliver_batch(&pool, [Ok(claim("too late"))], async |_, _| handle(true)).await.unwrap_err();
 
@@ -61,7 +59,6 @@ async fn each_message_has_a_span_and_each_failure_an_event() {
         assert_eq!(count(&["message_count=3", &format!("outcome={outcome:?}"), " close "]), 1, "{outcome}: {log}");
     }
     assert_eq!(count(&[r#"message.id="too%20late" outcome="failed""#, " close "]), 1, "{log}");
-    assert_eq!(count(&["WARN", "use `join`"]), 1, "{log}");
 }
 
 /// Collects each `messaging.batch.message_count` that a span records as a signed integer.

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use crate::suite::harness::counters::count_outcomes;
-use crate::suite::harness::{World, claim};
+use crate::suite::harness::{World, claim, claim_in};
 
 /// Returns the warnings that contain `text`, without the spans around them.
 fn warnings(text: &str) -> Vec<String> {
@@ -65,7 +65,7 @@ async fn other_deliveries_are_not_cancelled() {
     let counts = count_outcomes(async {
         // This one is dropped while it waits for its claim.
         let mut holder = world.pool.begin().await.unwrap();
-        claim("held").insert(&mut holder).await.unwrap();
+        claim_in(&mut holder, &claim("held")).await.unwrap();
         timeout(Duration::from_millis(50), Box::pin(world.deliver("held"))).await.unwrap_err();
         holder.rollback().await.unwrap();
 
@@ -75,7 +75,7 @@ async fn other_deliveries_are_not_cancelled() {
         let mut tx = world.pool.begin().await.unwrap();
         join(&mut tx, &claim("joined"), async |_| sqlx::Result::<()>::Ok(())).await.unwrap();
     });
-    assert_eq!(counts.await, ["1 duplicate", "1 failed", "2 processed"]);
+    assert_eq!(counts.await, ["1 duplicate", "1 failed", "3 processed"]);
     assert_eq!(warnings("delivery cancelled"), [""; 0]);
 }
 

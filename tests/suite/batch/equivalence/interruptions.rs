@@ -4,7 +4,7 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use idempotent_runtime::position;
+use idempotent_runtime::position_of;
 use servers::{FrozenClock, eventually};
 use sqlx::{Connection as _, Executor as _, MySqlConnection};
 use tokio::time::{advance, pause, resume};
@@ -85,7 +85,7 @@ async fn panic_holds_back_its_entity() {
     ];
     assert_eq!(expect_panic(&shop, &messages).await, "bad");
     for entity in ["0", "1"] {
-        assert_eq!(position(&shop.world.pool, "tests", "", entity).await.unwrap(), Some(1));
+        assert_eq!(position_of(&shop.world.pool, "tests", "", entity).await.unwrap(), Some(1));
     }
     assert_eq!(shop.world.effects().await, 2);
 }

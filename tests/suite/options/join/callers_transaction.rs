@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use idempotent_runtime::{Error, Isolation, Outcome, idempotent, is_transient, join, position};
+use idempotent_runtime::{Error, Isolation, Outcome, idempotent, is_transient, join, position_of};
 use servers::log;
 use sqlx::pool::PoolOptions;
 use sqlx::{Executor as _, Transaction};
@@ -113,8 +113,8 @@ async fn options_work_and_skipped_messages_leave_nothing() {
 
     tx.commit().await.unwrap();
     assert_eq!((world.effects().await, world.claims().await), (1, 1));
-    assert_eq!(position(&world.pool, "tests.joined-charge", "", "a").await.unwrap(), Some(2));
-    assert_eq!(position(&world.pool, "tests", "", "a").await.unwrap(), None);
+    assert_eq!(position_of(&world.pool, "tests.joined-charge", "", "a").await.unwrap(), Some(2));
+    assert_eq!(position_of(&world.pool, "tests", "", "a").await.unwrap(), None);
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! `join`: in the application's own transaction, and inside another handler.
 
 mod callers_transaction;
+mod empty_body;
 mod inner_deliveries;
 mod nesting;

@@ -17,7 +17,7 @@ use tokio::time::{Instant, advance, pause, resume};
 use crate::Db;
 use crate::suite::harness::held_claims::hold;
 use crate::suite::harness::paths::PATHS;
-use crate::suite::harness::{Tx, World, advance_clock, claim, counting_attempts};
+use crate::suite::harness::{Tx, World, advance_clock, claim, claim_in, counting_attempts};
 
 /// Delivers the message `held`.
 type Call = fn(&Pool<Db>) -> LocalBoxFuture<'_, sqlx::Result<()>>;
@@ -53,7 +53,7 @@ async fn hold_for_all(world: &World) -> Tx<'static> {
     for consumer in
         ["tests.wait_not", "tests.wait_millis", "tests.wait_seconds", "tests.wait_by_default", "tests.wait_joined"]
     {
-        assert!(Claim::new(consumer, "held").unwrap().insert(&mut holder).await.unwrap());
+        assert!(claim_in(&mut holder, &Claim::new(consumer, "held").unwrap()).await.unwrap());
     }
     holder
 }

@@ -3,7 +3,6 @@
 use std::num::NonZeroU32;
 
 use axum::http::StatusCode;
-use idempotent_runtime::idempotent;
 use serde_json::{Value, json};
 use sqlx::{PgPool, PgTransaction};
 
@@ -16,23 +15,7 @@ pub(crate) struct Payment {
 }
 
 /// Debits the account. Returns the payment's id, or `None` if the funds are insufficient.
-///
-/// This handler has its own claim for compatibility with versions of the service that store only the payment's id:
-/// a request made through one version is recognized by the other. In a new service, make it a plain function.
-#[idempotent(
-    key = "{key}",
-    sender = "{account}",
-    retention = "1d",
-    fingerprint = "{payment.to}/{payment.cents.get()}",
-    replay,
-    join
-)]
-pub(crate) async fn pay(
-    tx: &mut PgTransaction<'_>,
-    account: &str,
-    key: &str,
-    payment: &Payment,
-) -> Result<Option<i64>, Problem> {
+pub(crate) async fn pay(tx: &mut PgTransaction<'_>, account: &str, payment: &Payment) -> Result<Option<i64>, Problem> {
     reject_nul("account", account)?;
     reject_nul("to", &payment.to)?;
 

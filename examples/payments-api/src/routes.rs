@@ -76,15 +76,9 @@ async fn post_payment(
     replay
 )]
 async fn respond(tx: &mut PgTransaction<'_>, request: &Request, payment: &Payment) -> Result<StoredResponse, Problem> {
-    let response = match payments::pay(tx, &request.account, &request.key, payment).await? {
-        Outcome::Processed(Some(id)) => created(request, id),
-        Outcome::Processed(None) => declined(),
-        // The first request went to a version of the service that stores only the id. Repeat that version's response.
-        Outcome::Replayed(Some(id)) => {
-            (StatusCode::CREATED, REPLAYED_HEADER, Json(json!({ "id": id }))).into_response()
-        }
-        Outcome::Replayed(None) => (REPLAYED_HEADER, declined()).into_response(),
-        Outcome::Duplicate | Outcome::Stale => return Err(unreadable_response()),
+    let response = match payments::pay(tx, &request.account, payment).await? {
+        Some(id) => created(request, id),
+        None => Problem::new(StatusCode::PAYMENT_REQUIRED, "the account does not have so much").into_response(),
     };
     StoredResponse::read(response).await.map_err(|error| {
         eprintln!("cannot buffer the response: {error}");
@@ -115,11 +109,6 @@ fn created(request: &Request, id: i64) -> Response {
     }
     let location = format!("{}/{id}", request.uri.path());
     (StatusCode::CREATED, [(header::LOCATION, location)], Json(receipt)).into_response()
-}
-
-fn declined() -> Response {
-    // Clients must get the same text from every version of the service.
-    Problem::new(StatusCode::PAYMENT_REQUIRED, "the account does not have so much").into_response()
 }
 
 /// Reports a stored response that cannot be read. The payment may have been declined, so this must not be a 2xx.

@@ -121,7 +121,6 @@ async fn an_unreadable_stored_response_is_not_a_success() {
         r#"UPDATE processed_messages SET value = '{"status":0,"headers":[],"body":""}'"#,
         "UPDATE processed_messages SET value = NULL",
         "UPDATE processed_messages SET value = 'not JSON'",
-        "DELETE FROM processed_messages WHERE consumer = 'payments-api.respond'",
     ] {
         assert!(sqlx::query(damage).execute(&api.pool).await.unwrap().rows_affected() > 0);
         assert_eq!(api.pay("paid", PAYMENT).await.status, 409, "{damage}");
@@ -131,30 +130,19 @@ async fn an_unreadable_stored_response_is_not_a_success() {
 }
 
 #[tokio::test]
-async fn claims_that_store_only_an_id_are_compared_and_replayed() {
+async fn a_request_whose_data_was_erased_does_not_run_again() {
     let (api, _service) = Api::start(Database::postgres().await).await;
-    sqlx::raw_sql(include_str!("id_only_claims.sql")).execute(&api.pool).await.unwrap();
-    // The second round finds the responses that the first one stored.
-    for _ in 0..2 {
-        assert_eq!(api.pay("paid", DECLINED).await.status, 422);
-        assert_eq!(api.pay("declined", PAYMENT).await.status, 422);
-        let paid = api.pay("paid", PAYMENT).await;
-        assert_eq!((paid.status, paid.replayed, paid.body.as_str()), (201, true, r#"{"id":1}"#));
-        let declined = api.pay("declined", DECLINED).await;
-        assert_eq!((declined.status, declined.replayed), (402, true));
-    }
+    assert_eq!(api.pay("paid", PAYMENT).await.status, 201);
+    assert_eq!(api.pay("declined", DECLINED).await.status, 402);
 
-    // The runbook's erasure, first with both claims of each request, and then with only the old one.
     let runbook = include_str!("../../../../idempotent-runtime/src/guide/operating.md");
     let erase = runbook.lines().find(|line| line.contains("SET value = NULL")).unwrap().replace("Zo%C3%AB", "alice");
-    for statement in [&erase, "DELETE FROM processed_messages WHERE consumer = 'payments-api.respond'"] {
-        sqlx::raw_sql(sqlx::AssertSqlSafe(statement)).execute(&api.pool).await.unwrap();
-        assert_eq!(api.number("SELECT count(value) + count(fingerprint) FROM processed_messages").await, 0);
-        for key in ["paid", "declined"] {
-            assert_eq!(api.pay(key, PAYMENT).await.status, 409, "{key}");
-        }
+    sqlx::raw_sql(sqlx::AssertSqlSafe(erase)).execute(&api.pool).await.unwrap();
+    assert_eq!(api.number("SELECT count(value) + count(fingerprint) FROM processed_messages").await, 0);
+    for key in ["paid", "declined"] {
+        assert_eq!(api.pay(key, PAYMENT).await.status, 409, "{key}");
     }
-    assert_eq!(api.payments().await, 0);
+    assert_eq!(api.payments().await, 1);
 }
 
 #[tokio::test]

@@ -1,4 +1,5 @@
 -- idempotent-runtime: upgrades tables in format 1, which have no `token`. Other tables are neither changed nor locked.
+-- Stop the instances that use format 1 first.
 --
 -- DDL is not transactional here, so each step is one ALTER TABLE that runs only if it is needed, and the file can be run
 -- again after an interruption. MySQL has no ADD COLUMN IF NOT EXISTS, hence the prepared statements.
@@ -15,7 +16,6 @@ SET @idempotent_sql = IF(EXISTS (
 PREPARE idempotent_step FROM @idempotent_sql;
 EXECUTE idempotent_step;
 
--- The defaults stay, so that format 1 instances can claim messages until they are replaced.
 SET @idempotent_sql = IF(EXISTS (
     SELECT 1 FROM information_schema.columns
     WHERE table_schema = database() AND table_name = 'processed_messages' AND column_name = 'token'
@@ -32,8 +32,7 @@ SET @idempotent_sql = IF(EXISTS (
 PREPARE idempotent_step FROM @idempotent_sql;
 EXECUTE idempotent_step;
 
--- A format 1 instance must not move a position any more: it would overwrite microseconds with nanoseconds. Without the
--- default, its statement fails with an error that it retries.
+-- Only the existing positions may be marked. `migrate` takes this default for a sign that the upgrade was interrupted.
 SET @idempotent_sql = IF(NOT EXISTS (
     SELECT 1 FROM information_schema.columns
     WHERE table_schema = database() AND table_name = 'processed_messages_positions' AND column_name = 'token'

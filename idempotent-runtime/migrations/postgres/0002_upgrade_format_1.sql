@@ -1,4 +1,5 @@
 -- idempotent-runtime: upgrades tables in format 1, which have no `token`. Other tables are neither changed nor locked.
+-- Stop the instances that use format 1 first.
 --
 -- Existing rows get constant defaults, so no row is rewritten. Token -1 marks a row from format 1: if the number of
 -- such a position is a timestamp, it counts nanoseconds. Format 1 did not record `processed_at`.
@@ -6,7 +7,6 @@ DO $$
 BEGIN
     PERFORM pg_advisory_xact_lock(hashtext('processed_messages'));
     IF NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = 'processed_messages'::regclass AND attname = 'token') THEN
-        -- The default of `token` stays, so that format 1 instances can claim messages until they are replaced.
         ALTER TABLE processed_messages
             ADD COLUMN IF NOT EXISTS fingerprint bytea,
             ADD COLUMN IF NOT EXISTS value text,
@@ -18,10 +18,8 @@ BEGIN
         SELECT FROM pg_attribute WHERE attrelid = 'processed_messages_positions'::regclass AND attname = 'token'
     ) THEN
         ALTER TABLE processed_messages_positions ADD COLUMN token bigint NOT NULL DEFAULT -1;
-        -- A format 1 instance must not move a position any more: it would overwrite microseconds with nanoseconds.
-        -- Reading an unknown setting fails with an error that it retries. It would dead-letter a NOT NULL violation.
         ALTER TABLE processed_messages_positions
-            ALTER COLUMN token SET DEFAULT current_setting('idempotent.positions_require_a_token')::bigint,
+            ALTER COLUMN token DROP DEFAULT,
             ALTER COLUMN updated_at SET DEFAULT clock_timestamp();
     END IF;
 END

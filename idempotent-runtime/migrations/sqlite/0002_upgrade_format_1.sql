@@ -1,4 +1,5 @@
 -- idempotent-runtime: upgrades tables in format 1, which have no `token` and store times as Unix milliseconds.
+-- Stop the instances that use format 1 first.
 --
 -- SQLite cannot change a column's type, so the tables are rebuilt. It has no conditional DDL either, so this file also
 -- rebuilds tables in format 2, with their rows unchanged. Leave it out if you have no database in format 1.

@@ -16,9 +16,8 @@
 //! extended:  layout | source | fields | bytes 12..32 of the content digest
 //! ```
 //!
-//! Earlier releases use only the basic format, and may be running against the same table. They report a mismatch if
-//! the first four bytes equal their source tag and any other byte differs. The extended format starts with a different
-//! tag, so they skip the comparison and never reject an identical request.
+//! Claims from storage formats 1 and 2 have only the basic format, so both must stay comparable. The first tag tells them
+//! apart.
 
 use sha2::{Digest as _, Sha256};
 
@@ -82,8 +81,7 @@ impl Fingerprint {
 
     /// Computes the fingerprint of a value passed to `Claim::fingerprint`.
     ///
-    /// There is no parameter to rename here, so this uses the basic format, which earlier releases can compare, unless
-    /// that would lose content.
+    /// There is no parameter to rename here, so this uses the basic format, unless that would lose content.
     pub(crate) fn of_value(value: &dyn KeyPart) -> Self {
         let template = value.__template(VALUE_TEMPLATE);
         let mut fingerprint = Self::of_template(&template, &[]);

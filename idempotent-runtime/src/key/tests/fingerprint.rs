@@ -116,7 +116,7 @@ fn basic_fingerprints_of_incomplete_tuples_never_reject_the_same_request() {
     for (content, expected) in [("%none/100", Incomparable), ("%none/900", Different), ("1:5/100", Different)] {
         assert_eq!(incomplete.compare(&basic_fingerprint("{pair}/{cents}", content)), expected, "{content}");
     }
-    // An earlier release computes a different digest for this value, so it must not recognize the tag.
+    // The basic format has a different digest for this value, so the first tag must differ too.
     let stored = Fingerprint::of_value(&Some((None::<u8>, 5)));
     assert_ne!(stored.as_bytes()[..4], Sha256::digest("{content}")[..4]);
 }

@@ -6,7 +6,7 @@ use servers::{Server, eventually, log};
 use sqlx::{PgPool, Postgres, Sqlite};
 
 use crate::golden::format2::{OBSERVED_AT, PAYMENTS, consume, observe, pay, plain};
-use crate::harness::{Engine, TestDb, assert_fixture_is_effective, assert_not_migrated};
+use crate::harness::{Engine, TestDb, assert_fixture_is_effective, assert_not_migrated, upgrade_sql};
 
 test_on_all_databases!(
     the_upgrade_keeps_every_row,
@@ -84,11 +84,8 @@ async fn every_intermediate_schema_is_upgraded<DB: Engine>() {
 }
 
 async fn tables_with_a_custom_name_are_upgraded_after_the_documented_rename<DB: Engine>() {
-    let page = include_str!("../../docs/upgrading-format-1.md");
-    let (_, section) = page.split_once("## A custom table name").unwrap();
-    let (rename, _) = section.split_once("```sql").unwrap().1.split_once("```").unwrap();
     let db = TestDb::<DB>::load("format1_custom_name").await;
-    db.run(rename).await;
+    db.run(upgrade_sql("A custom table name", 0)).await;
     migrate(&db.pool).await.unwrap();
     assert_eq!(plain(&db.pool, "evt_1").await.unwrap(), Outcome::Duplicate);
     assert_eq!(consume(&db.pool, "orders", 41).await.unwrap(), Outcome::Stale);

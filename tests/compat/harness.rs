@@ -166,6 +166,12 @@ pub(crate) async fn migrator<DB: Engine>() -> Migrator {
     Migrator::new(folder).await.unwrap()
 }
 
+/// Returns the SQL block of `docs/upgrading.md` that has this index, counted from a heading.
+pub(crate) fn upgrade_sql(heading: &str, index: usize) -> &'static str {
+    let (_, rest) = include_str!("../../docs/upgrading.md").split_once(&format!("# {heading}\n")).expect(heading);
+    rest.split("```sql").nth(index + 1).and_then(|block| block.split("```").next()).expect(heading)
+}
+
 #[track_caller]
 pub(crate) fn assert_not_migrated(error: &sqlx::Error, text: &str) {
     assert!(matches!(Error::find(error), Some(Error::NotMigrated { .. })), "{error}");

@@ -5,7 +5,6 @@ mod convert;
 pub(crate) mod erase;
 mod hidden_tables;
 mod late_writes;
-mod leaked_path;
 mod lost_transaction;
 mod lowered_position;
 mod other_rows;

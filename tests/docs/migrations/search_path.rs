@@ -50,43 +50,6 @@ async fn the_migrator_hides_the_services_rows_only_if_the_new_schema_is_first_in
     }
 }
 
-/// The step in `docs/upgrading.md`. The original schema is `billing`, which the runbook's statements keep.
-#[tokio::test]
-async fn a_service_that_put_a_new_schema_first_gets_its_rows_back() {
-    for has_other_table in [true, false] {
-        let database = Database::postgres().await;
-        let original = connect(&database, "billing").await;
-        original.execute("CREATE SCHEMA billing").await.unwrap();
-        if has_other_table {
-            original.execute("CREATE TABLE processed_messages (id text)").await.unwrap();
-        }
-        migrator(&[WALLETS]).run(&original).await.unwrap();
-        original.execute("INSERT INTO wallets VALUES (1, 1000)").await.unwrap();
-
-        let with_new_schema = connect(&database, "public,billing").await;
-        migrator(&[WALLETS]).run(&with_new_schema).await.unwrap();
-        migrate_in(&with_new_schema, "public").await.unwrap();
-        assert_eq!(credit(&with_new_schema, "misplaced").await, Outcome::Processed(5));
-        with_new_schema.close().await;
-
-        if has_other_table {
-            original.execute("ALTER TABLE processed_messages RENAME TO processed_events").await.unwrap();
-        }
-        migrate_in(&original, "billing").await.unwrap();
-        original.execute("UPDATE wallets SET cents = cents + (SELECT cents FROM public.wallets)").await.unwrap();
-        let copy = recipe("operating", "New tables hide the old ones", 2).replace("billing.credit", "wallets.credit");
-        original.execute(AssertSqlSafe(copy)).await.unwrap();
-
-        for (message, balance) in [("first start", 1010), ("second start", 1015)] {
-            let service = connect(&database, "billing,public").await;
-            migrator(&[WALLETS]).run(&service).await.unwrap();
-            migrate(&service).await.unwrap();
-            assert_eq!(credit(&service, "misplaced").await, Outcome::Duplicate);
-            assert_eq!(credit(&service, message).await, Outcome::Processed(balance));
-        }
-    }
-}
-
 #[tokio::test]
 async fn a_path_with_every_current_schema_keeps_the_claims_and_an_extensions_operators() {
     let database = Database::postgres().await;

@@ -1,4 +1,4 @@
-//! Merges and moves positions from format 1, after converting timestamps as `docs/upgrading-format-1.md` says.
+//! Merges and moves positions from format 1, after converting timestamps as `docs/upgrading.md` says.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -6,7 +6,7 @@ use idempotent_runtime::{Claim, Database, Outcome, deliver, position_of};
 use sqlx::{AssertSqlSafe, Executor, Pool};
 
 use super::{NEW, OLD};
-use crate::fixture::recipe;
+use crate::fixture::{recipe, section};
 use crate::markdown::code_blocks;
 
 /// A time in microseconds. In nanoseconds, it has more digits than a float keeps.
@@ -16,7 +16,8 @@ pub(super) async fn check<DB: Database>(pool: &Pool<DB>)
 where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
 {
-    let convert = code_blocks(include_str!("../../../docs/upgrading-format-1.md"), "sql")[0];
+    let convert =
+        code_blocks(section(include_str!("../../../docs/upgrading.md"), "Convert timestamp positions"), "sql")[1];
     let merge = recipe("operating", "A handler was renamed", 1);
     let merge_mysql = recipe("operating", "A handler was renamed", 2);
     let merge = if DB::NAME == "MySQL" { merge_mysql } else { merge };

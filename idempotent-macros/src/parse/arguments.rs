@@ -172,33 +172,9 @@ impl Arguments {
 }
 
 fn unknown_option(name: &Ident, known: &[Syntax]) -> String {
-    if let Some(replacement) = replacement(name) {
-        return format!("the `{name}` option was removed; {replacement}");
-    }
     if SEQUENCE_OPTIONS.iter().any(|syntax| name == syntax.name) {
         return format!("`{name}` belongs inside `sequence(…)`");
     }
     let names = known.iter().map(|syntax| format!("`{}`", syntax.name)).collect::<Vec<_>>();
     format!("unknown option `{name}`; expected one of {}", names.join(", "))
-}
-
-/// Says what to use instead of an option from an earlier release.
-fn replacement(name: &Ident) -> Option<&'static str> {
-    Some(match name.to_string().as_str() {
-        "horizon" => {
-            "set `retention` longer than the sender's last redelivery, and `occurred_at` to reject older messages"
-        }
-        "missing" => {
-            "a message without a key always fails with `Error::MissingKey`. To process it anyway, match that error and \
-             do the work in a plain transaction"
-        }
-        "expired" => {
-            "with `occurred_at`, an expired message always fails with `Error::Expired`. To skip it, match that error \
-             with `Error::find` and acknowledge the message"
-        }
-        "retry" => {
-            "redeliver the message or call the handler again when `Disposition::of` returns `Disposition::Retry`"
-        }
-        _ => return None,
-    })
 }

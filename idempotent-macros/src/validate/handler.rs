@@ -34,11 +34,6 @@ pub(crate) struct Parameter {
 impl Handler {
     pub(crate) fn validate(mut function: Function, errors: &mut Errors) -> Self {
         let signature = &mut function.signature;
-        for marker in signature.inputs.iter_mut().filter_map(|input| take_attribute("message", input)) {
-            let message = "`#[message]` was removed; mark the handler's transaction with `#[tx]` and its claim with \
-                           `#[claim]` instead";
-            errors.report(marker, message);
-        }
         let claim_index = take_marker("claim", signature, errors);
         let transaction_index = take_marker("tx", signature, errors).or_else(|| transaction::find(signature, errors));
         let claim = claim_index.and_then(|index| Parameter::at(index, &signature.inputs));

@@ -36,10 +36,12 @@ fn each_value_reaches_the_runtime() {
     for (option, expected) in [
         ("", "retention:604800,"),
         (r#"retention = "1s""#, "retention:1,"),
+        (r#"retention = "6min""#, "retention:360,"),
         (r#"wait = "0ms""#, "from_millis(0u64)"),
         (r#"wait = "3ms""#, "from_millis(3u64)"),
         (r#"wait = "3s""#, "from_millis(3000u64)"),
         (r#"wait = "3m""#, "from_millis(180000u64)"),
+        (r#"wait = "3min""#, "from_millis(180000u64)"),
         (r#"wait = "3h""#, "from_millis(10800000u64)"),
         (r#"wait = "3d""#, "from_millis(259200000u64)"),
         (r#"wait = "3w""#, "from_millis(1814400000u64)"),
@@ -78,7 +80,7 @@ fn a_duration_has_at_most_36500_days_in_any_unit() {
     for (option, longest, too_long) in [
         ("wait", "3153600000000ms", "3153600000001ms"),
         ("retention", "3153600000s", "3153600001s"),
-        ("retention", "52560000m", "52560001m"),
+        ("retention", "52560000min", "52560001min"),
         ("retention", "876000h", "876001h"),
         ("retention", "5214w", "5215w"),
     ] {

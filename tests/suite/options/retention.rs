@@ -24,7 +24,7 @@ async fn keep_seconds(_tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<(
     Ok(())
 }
 
-#[idempotent(key = "{id}", retention = "5m", join)]
+#[idempotent(key = "{id}", retention = "5min", join)]
 async fn keep_minutes(_tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<()> {
     Ok(())
 }
@@ -52,7 +52,7 @@ async fn a_claim_is_kept_for_the_retention_in_each_unit() {
     world.deliver("builder").await.unwrap();
     keep_seconds(&world.pool, "90s").await.unwrap();
     let mut tx = world.pool.begin().await.unwrap();
-    keep_minutes(&mut tx, "5m").await.unwrap();
+    keep_minutes(&mut tx, "5min").await.unwrap();
     tx.commit().await.unwrap();
     keep_hours(&world.pool, vec!["first", "3h"]).await.unwrap();
     keep_days(&world.pool, "36500d").await.unwrap();
@@ -62,7 +62,7 @@ async fn a_claim_is_kept_for_the_retention_in_each_unit() {
         ("default", 604_800_000),
         ("builder", 604_800_000),
         ("90s", 90_000),
-        ("5m", 300_000),
+        ("5min", 300_000),
         ("3h", 10_800_000),
         ("36500d", 3_153_600_000_000),
         ("2w", 1_209_600_000),

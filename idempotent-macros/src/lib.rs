@@ -2,18 +2,18 @@
 //! code uses its private items, and the two are released together.
 
 // Start reading at `attribute`, which runs the stages `parse`, `validate` and `expand`. A stage imports only from earlier
-// stages and from `errors`, `runtime` and `syntax`. `expand` also calls `warnings`, whose code it adds to the handler's.
+// stages and from `errors`, `runtime` and `syntax`. `expand` also calls `misuse`, whose code it adds to the handler's.
 mod attribute;
 mod errors;
 mod expand;
 mod key_part;
+mod misuse;
 mod parse;
 mod runtime;
 mod syntax;
 #[cfg(test)]
 mod tests;
 mod validate;
-mod warnings;
 
 use proc_macro::TokenStream;
 

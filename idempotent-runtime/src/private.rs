@@ -2,6 +2,8 @@
 
 #[path = "private/fields.rs"]
 mod fields;
+#[path = "private/misuse.rs"]
+mod misuse;
 #[path = "private/probe.rs"]
 mod probe;
 #[path = "private/replay_feature.rs"]
@@ -25,6 +27,7 @@ pub use sqlx::SqlitePool;
 pub use sqlx::{Pool, Result};
 
 pub use self::fields::{fields, nested};
+pub use self::misuse::{list_beside_each, parameter_without_braces};
 pub use self::probe::{AnyField, Fallback, No, Probe, SyncField, Yes, after, probe};
 pub use self::shared_definition::{Types, check_types};
 // Without the feature, `require_replay` fails the build, and this only prevents a second error.

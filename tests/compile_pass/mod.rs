@@ -22,6 +22,7 @@ mod instrument;
 mod join;
 mod lower_case_items;
 mod macro_rules;
+mod misuse;
 mod moved_fields;
 mod near_misses;
 mod nesting;
@@ -37,7 +38,6 @@ mod several_types;
 mod shadowed_names;
 mod spawned;
 mod traits;
-mod warnings;
 
 use sqlx::SqlitePool;
 use sqlx::sqlite::SqlitePoolOptions;

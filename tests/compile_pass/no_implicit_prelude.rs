@@ -37,3 +37,10 @@ async fn callers(pool: &::sqlx::SqlitePool) -> ::std::result::Result<(), ::sqlx:
     aliases(pool, &Id(1)).await?;
     ::std::result::Result::Ok(())
 }
+
+/// The rules have to ask for the types of `shop` and `flags`.
+#[::idempotent_runtime::idempotent(key = "{id}", sender = "shop", each = "id in ids")]
+async fn probed(_tx: &mut ::sqlx::SqliteTransaction<'_>, ids: ::std::vec::Vec<u8>, shop: (), flags: &[u8]) -> Answer {
+    let _ = (ids, shop, flags[0]);
+    ::std::result::Result::Ok(())
+}

@@ -46,9 +46,9 @@ async fn built_in(mut _tx: &mut SqliteTransaction<'_>, event: &Event, unused: u8
     Ok(event.id)
 }
 
-#[cfg_attr(all(), idempotent(key = "{event.id}"))]
+#[cfg_attr(all(), idempotent(key = "{event.id}", allow(unused_transaction)))]
 async fn conditional(tx: &mut SqliteTransaction<'_>, event: &Event) -> sqlx::Result<u64> {
-    #![allow(unused_variables, deprecated)]
+    #![allow(unused_variables)]
     Ok(event.id)
 }
 
@@ -56,8 +56,7 @@ async fn conditional(tx: &mut SqliteTransaction<'_>, event: &Event) -> sqlx::Res
 #[cfg(false)]
 async fn absent(tx: &mut Nowhere, event: &Nowhere) -> Nowhere {}
 
-#[expect(deprecated)]
-#[idempotent(key = "{id}")]
+#[idempotent(key = "{id}", allow(unused_transaction))]
 async fn on_parameters(
     #[expect(unused_variables)] tx: &mut SqliteTransaction<'_>,
     id: u64,

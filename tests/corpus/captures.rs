@@ -82,8 +82,8 @@ macro_rules! method {
 }
 method!(generated(self, tx) { book(tx, self.id).await });
 
-#[idempotent(key = "{event.id}:{event.coupon.unwrap_or_default()}")]
-#[allow(deprecated, reason = "the coupon is optional")]
+// The method moves the coupon out of the event, which is what this handler is about.
+#[idempotent(key = "{event.id}:{event.coupon.unwrap_or_default()}", allow(default_in_key))]
 async fn template_moves_a_field(tx: &mut SqliteTransaction<'_>, event: Event) -> sqlx::Result<()> {
     book(tx, 1).await
 }

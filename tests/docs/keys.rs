@@ -69,8 +69,11 @@ impl Entry {
     }
 }
 
-#[allow(deprecated, reason = "this is the mistake that the warning is about")]
-#[idempotent(sequence(entity = "{entry.uid}/{entry.date.as_deref().unwrap_or_default()}", number = "version"))]
+/// This is the mistake that the rule is about.
+#[idempotent(
+    sequence(entity = "{entry.uid}/{entry.date.as_deref().unwrap_or_default()}", number = "version"),
+    allow(default_in_key)
+)]
 async fn with_blank_default(_tx: &mut PgTransaction<'_>, entry: &Entry, version: i64) -> sqlx::Result<()> {
     Ok(())
 }
@@ -95,8 +98,8 @@ async fn a_blank_default_fails_and_a_fixed_name_replaces_it_without_repeating_a_
     }
 }
 
-#[allow(deprecated, reason = "a deployed handler keeps its default")]
-#[idempotent(consumer = "parcels", key = "{order}/{part.unwrap_or_default()}")]
+/// A deployed handler keeps its default.
+#[idempotent(consumer = "parcels", key = "{order}/{part.unwrap_or_default()}", allow(default_in_key))]
 async fn with_numeric_default(_tx: &mut PgTransaction<'_>, order: &str, part: Option<u8>) -> sqlx::Result<()> {
     Ok(())
 }

@@ -148,7 +148,7 @@ fn sections_link_to_the_steps_that_their_readers_need() {
     let reference = include_str!("../../idempotent-macros/src/idempotent.md");
     let (changing, operating) = (page("changing"), page("operating"));
     for (page, heading, anchor) in [
-        (reference, "Warnings", "#correct-a-wrong-key"),
+        (reference, "Misuse", "#correct-a-wrong-key"),
         (&changing, "Edits", "#correct-a-wrong-key"),
         (&changing, "Edits", "#add-a-second-tenant"),
         (&changing, "Edits", "#replace-a-timestamp-with-a-version"),

@@ -7,10 +7,10 @@ use syn::Token;
 use super::captures::{self, Captures};
 use super::claim::{self, Registration};
 use super::{attributes, closure, docs, signature};
+use crate::misuse;
 use crate::parse::Function;
 use crate::syntax::block;
 use crate::validate::{Each, Handler, Options};
-use crate::warnings;
 
 pub(super) fn expand(mut function: Function, handler: &Handler, options: &Options, source_hash: u64) -> Function {
     let span = Span::mixed_site();
@@ -36,11 +36,11 @@ pub(super) fn expand(mut function: Function, handler: &Handler, options: &Option
     let Captures { before_claim, before_closure, .. } = captures.unwrap_or_default();
     let call = call_runtime(handler, options, &closure);
     let require_replay = require_replay(options);
-    let warnings = warnings::check_options(handler, options);
+    let checks = misuse::check_options(handler, options);
     let statements = quote_spanned! {span=>
         #(#inner_attributes)*
         #require_replay
-        #warnings
+        #checks
         #before_claim
         let __claim = &#claim;
         #bind_claim

@@ -22,13 +22,13 @@ use proc_macro2::TokenStream;
 use quote::quote;
 
 pub(crate) use self::fallback::fallback;
+use crate::misuse;
 use crate::validate::{Handler, Options};
-use crate::warnings;
 
 /// Expands a handler that passed validation.
 pub(crate) fn handler(handler: &Handler, options: &Options, source_hash: u64) -> TokenStream {
     let mut source = handler.function.clone();
-    if let Some(body) = warnings::probe_body(handler, &options.runtime) {
+    if let Some(body) = misuse::probe_body(handler, options) {
         source.body = body;
     }
     let mut shared_body = None;
@@ -37,7 +37,7 @@ pub(crate) fn handler(handler: &Handler, options: &Options, source_hash: u64) ->
             shared_body = Some(shared_body::extract(&mut source, handler));
             source.clone()
         } else {
-            // Without probes, so that each warning appears once.
+            // Without probes, so that each error appears once.
             handler.function.clone()
         };
         parameter_names::for_rustdoc(batch::expand(source, handler, options, batch))

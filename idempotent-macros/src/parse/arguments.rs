@@ -3,8 +3,10 @@
 use proc_macro2::{Ident, TokenStream};
 use syn::ext::IdentExt as _;
 use syn::parse::{ParseStream, Parser as _};
+use syn::punctuated::Punctuated;
 use syn::{LitInt, LitStr, Token, parenthesized};
 
+use super::rule::Rule;
 use crate::errors::Errors;
 use crate::runtime::Runtime;
 use crate::syntax::is_punct;
@@ -26,6 +28,8 @@ enum Form {
     Integer,
     /// `name = path`
     Path,
+    /// `name(rule, …)`
+    Rules,
     /// `name(option, …)`
     List { options: &'static [Syntax], required: &'static [&'static str] },
 }
@@ -52,6 +56,7 @@ const OPTIONS: &[Syntax] = &[
         example: r#"batch(name = "grant_credits", over = "event")"#,
     },
     Syntax { name: "each", form: Form::String, example: r#"each = "event in events""# },
+    Syntax { name: "allow", form: Form::Rules, example: "allow(query_on_pool)" },
     Syntax { name: "crate", form: Form::Path, example: r#"crate = "my_facade::idempotent_runtime""# },
 ];
 
@@ -71,6 +76,7 @@ const BATCH_OPTIONS: &[Syntax] = &[
 #[derive(Default)]
 pub(crate) struct Arguments {
     pub(crate) runtime: Runtime,
+    pub(crate) allowed: Vec<Rule>,
     /// Whether an argument was not recognised. It may be a misspelled `key`, which is then not reported as missing.
     pub(crate) has_unknown: bool,
     /// Every option that was given, including those whose value is malformed.
@@ -156,6 +162,16 @@ impl Arguments {
             Form::Path => {
                 input.parse::<Token![=]>()?;
                 self.runtime = input.parse()?;
+            }
+            Form::Rules => {
+                let list;
+                parenthesized!(list in input);
+                let parser = Punctuated::<Ident, Token![,]>::parse_terminated;
+                let names = parser.parse2(list.parse()?)?;
+                if names.is_empty() {
+                    return Err(input.error("missing rule"));
+                }
+                self.allowed.extend(names.iter().filter_map(|name| errors.record(Rule::parse(name))));
             }
             Form::List { options, required } => {
                 let list;

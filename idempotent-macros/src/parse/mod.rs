@@ -4,10 +4,12 @@ mod arguments;
 mod duration;
 mod field;
 mod function;
+mod rule;
 mod template;
 
 pub(crate) use arguments::Arguments;
 pub(crate) use duration::DurationLiteral;
 pub(crate) use field::{Field, Step, parse_ident};
 pub(crate) use function::Function;
+pub(crate) use rule::Rule;
 pub(crate) use template::Template;

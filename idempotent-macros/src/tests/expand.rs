@@ -14,7 +14,7 @@ use crate::attribute::idempotent;
 #[test]
 fn expansions_match_their_snapshots() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/expand");
-    for name in ["function", "method", "alias", "options", "each", "join", "batch", "warnings"] {
+    for name in ["function", "method", "alias", "options", "each", "join", "batch", "probes"] {
         let source = fs::read_to_string(folder.join(format!("{name}.rs"))).expect(name);
         let expanded = expand(&source);
         let snapshot = folder.join(format!("{name}.expanded.rs"));
@@ -56,6 +56,7 @@ fn invalid_input_keeps_the_function_and_never_panics() {
         r#"key = "{event[\"}", batch(name = "", over = "events"), join, wait = "", isolation = 1"#,
         r#"key = "{event.id}", each = "event in events", sequence(entity = "{event.a.0}", number = "event.n"), replay"#,
         r#"key = "{x.id}", crate = facade::rt::<u8>, sender = 'x', retention = "é", consumer = "" each = " in ""#,
+        r#"key = "{event.id}", allow(query_on_pool, 1), allow, allow(r#in), allow()"#,
         r#"key("x"), retention, = , crate = "a b", , sequence(entity), sequence = 3, each = "tx in tx", 7"#,
     ];
     let items = [

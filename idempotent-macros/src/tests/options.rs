@@ -132,6 +132,12 @@ fn other_values_are_rejected() {
         ("join = false", "malformed `join`"),
         (r#"ties = "run""#, "belongs inside `sequence"),
         (r#"retain = "1d""#, "unknown option `retain`"),
+        ("allow", "malformed `allow`"),
+        ("allow()", "malformed `allow`"),
+        (r#"allow = "query_on_pool""#, "malformed `allow`"),
+        (r#"allow("query_on_pool")"#, "malformed `allow`"),
+        ("allow(query_on_pool missing_commit)", "malformed `allow`"),
+        ("allow(query_on_pool, deprecated)", "unknown rule `deprecated`"),
         (KEY, "duplicate option `key`"),
     ] {
         assert_is_rejected(&[KEY, option], message);

@@ -1,8 +1,8 @@
-//! Lets generated code ask what type a value has, so that it can warn about some types, or borrow them differently.
+//! Lets generated code ask what type a value has, so that it can reject some types, or borrow them differently.
 //!
-//! A macro sees no types, and its only way to warn is to use something `#[deprecated]`. So each question is two methods
-//! with one name: an inherent method of [`Probe`] that exists only for the types in question, and a method of
-//! [`Fallback`] for all others. The compiler prefers the inherent one.
+//! A macro sees no types. So each question is two methods with one name: an inherent method of [`Probe`] that exists only
+//! for the types in question, and a method of [`Fallback`] for all others. The compiler prefers the inherent one. Those
+//! that fail to compile are in `misuse.rs`.
 
 use std::collections::VecDeque;
 use std::marker::PhantomData;
@@ -14,7 +14,7 @@ use sqlx::{Connection, Database, Pool};
 use crate::key::KeyPart;
 
 /// Holds a value whose type is in question. The compiler infers `Route`; see `LeadsTo`.
-pub struct Probe<T, Route>(T, PhantomData<Route>);
+pub struct Probe<T, Route>(pub(super) T, PhantomData<Route>);
 
 /// Wraps `value`. Its type must already be inferred: the compiler assumes that an unknown type fits the inherent method.
 pub fn probe<T, Route>(value: T) -> Probe<T, Route> {
@@ -24,42 +24,6 @@ pub fn probe<T, Route>(value: T) -> Probe<T, Route> {
 /// Returns `value`. The first argument gives a probe a place inside an expression.
 pub fn after<T>(_probe: Yes, value: T) -> T {
     value
-}
-
-impl<T: LeadsTo<AnyPool, Route>, Route> Probe<T, Route> {
-    /// Returns the value, and warns.
-    #[deprecated(
-        note = "this query runs on a pool, outside the handler's transaction. Its writes stay when the handler \
-                         fails, so a retry repeats them, and handlers that wait for a second connection can exhaust \
-                         the pool. Run it on the transaction parameter, as in `.execute(&mut **tx)`. If it is meant to \
-                         run outside, put `#[allow(deprecated)]` on the handler"
-    )]
-    pub fn query_on_pool(self) -> T {
-        self.0
-    }
-
-    /// Returns the value, and warns.
-    #[deprecated(
-        note = "this takes a second connection from a pool, outside the handler's transaction. What it commits \
-                         stays when the handler fails, so a retry repeats it, and handlers that wait for a second \
-                         connection can exhaust the pool. Run the queries on the transaction parameter, as in \
-                         `.execute(&mut **tx)`. If they are meant to run outside, put `#[allow(deprecated)]` on the \
-                         handler"
-    )]
-    pub fn connection_from_pool(self) -> T {
-        self.0
-    }
-}
-
-impl<T: LeadsTo<AnyDatabase, Route>, Route> Probe<T, Route> {
-    /// Returns the value, and warns.
-    #[deprecated(note = "this transaction is never committed, so its writes are rolled back while the message is \
-                         recorded as processed, and a redelivery is skipped. Remove the `begin()` and use the \
-                         transaction parameter, which the library commits, or call `commit()` on this one. If the \
-                         rollback is intended, call `rollback()`, or put `#[allow(deprecated)]` on the handler")]
-    pub fn missing_commit(self) -> T {
-        self.0
-    }
 }
 
 impl<T: KeyPart> Probe<T, Direct> {
@@ -151,7 +115,7 @@ pub trait AnyField {
 
 impl<T: ?Sized> AnyField for T {}
 
-/// An answer that generated code can select a method by.
+/// An answer that a bound can tell from [`No`].
 pub struct Yes;
 
 /// The opposite of [`Yes`].

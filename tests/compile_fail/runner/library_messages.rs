@@ -28,12 +28,16 @@ const COMPILERS_OWN: &[&str] = &[
 /// The library's text in other lines: the name of a type that gives advice, and labels under the source.
 const LIBRARYS_OWN: &[&str] = &[
     "ForAnEnumCallAMethodInstead",
+    "begun here, and rolled back",
     "does not implement `KeyPart`",
     "expected a timestamp",
     "expected a type such as",
     "expected a version that goes up",
     "expected an integer that fits",
+    "the template ignores the value",
+    "this list keeps all its items",
     "this passes through an `Option`",
+    "this uses a pool",
 ];
 
 /// Returns the lines of `snapshot` that have a message of the library's which `output` lacks.
@@ -53,7 +57,6 @@ fn library_text(line: &str) -> Option<Vec<&str>> {
         return None;
     }
     match kind {
-        "error" if text.starts_with("use of deprecated") => Some(vec![text.split_once("`: ")?.1]),
         "error" => Some(vec![text.trim_start_matches("unexpected end of input, ")]),
         "= note" => Some(vec![text]),
         // The message of a trait, in which the compiler spells the types.
@@ -77,7 +80,8 @@ fn each_kind_of_the_librarys_messages_is_required() {
         (include_str!("../unknown_parameter.stderr"), "expected `event`"),
         (include_str!("../float_in_key.stderr"), "cannot be part of a key"),
         (include_str!("../float_in_key.stderr"), "their precision can change"),
-        (include_str!("../warning_pool.stderr"), "this query runs on a pool"),
+        (include_str!("../misuse_pool.stderr"), "this query runs on a pool"),
+        (include_str!("../misuse_pool.stderr"), "allow(query_on_pool)"),
         (include_str!("../unknown_field.stderr"), "ForAnEnumCallAMethodInstead"),
         (include_str!("../field_through_option.stderr"), "this passes through"),
     ] {

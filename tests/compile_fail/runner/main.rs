@@ -3,6 +3,7 @@
 //! `UPDATE_SNAPSHOTS=1 cargo test -p tests-compile-fail` regenerates the expected errors. Review the diff.
 
 mod library_messages;
+mod without_allow;
 
 use std::path::Path;
 use std::process::{Command, Stdio};

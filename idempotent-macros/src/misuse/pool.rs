@@ -1,0 +1,107 @@
+//! The rules that a body must not use a pool: `.execute(&self.pool)`, `pool.execute(…)`, `pool.begin()`.
+
+use proc_macro2::Ident;
+use syn::{Expr, ExprMethodCall, Path};
+
+use super::origin::Origin;
+use super::probe::Probes;
+use crate::parse::Rule;
+
+/// What a call would do with a pool.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum PoolUse {
+    Query,
+    Connection,
+}
+
+impl PoolUse {
+    pub(super) fn of(method: &Ident) -> Option<Self> {
+        match method.to_string().as_str() {
+            "execute" | "execute_many" | "fetch" | "fetch_many" | "fetch_all" | "fetch_one" | "fetch_optional"
+            | "copy_in_raw" | "copy_out_raw" => Some(Self::Query),
+            "begin" | "begin_with" | "try_begin" | "try_begin_with" | "acquire" | "try_acquire" => {
+                Some(Self::Connection)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Adds probes to `expression` if it is a call that may use a pool.
+pub(super) fn pool_in_body(expression: &mut Expr, probes: &mut Probes) {
+    match expression {
+        Expr::MethodCall(call) if is_sqlx_query(&call.receiver) => probe_executor(call, probes),
+        Expr::Await(future) => probe_awaited(&mut future.base, probes),
+        _ => {}
+    }
+}
+
+/// sqlx's queries take any executor by value, so they neither coerce their argument nor decide its type.
+fn probe_executor(call: &mut ExprMethodCall, probes: &mut Probes) {
+    let Some(argument) = executor(call) else { return };
+    let is_typed = match argument {
+        // Only a pool executes through a shared reference.
+        Expr::Reference(_) => true,
+        Expr::Call(getter) => getter.args.is_empty(),
+        _ => probes.variables.origin(argument) != Origin::Unknown,
+    };
+    if is_typed {
+        probes.wrap(&mut call.args[0], Rule::QueryOnPool, call.method.span());
+    }
+}
+
+fn probe_awaited(call: &mut Expr, probes: &mut Probes) {
+    let Some(name) = called_name(call) else { return };
+    let Some(pool_use) = PoolUse::of(name) else { return };
+    let rule = if pool_use == PoolUse::Query { Rule::QueryOnPool } else { Rule::ConnectionFromPool };
+    let span = name.span();
+    match &*call {
+        Expr::MethodCall(method) if pool_use == PoolUse::Query => {
+            if let Some(argument) = executor(method).filter(|_| !is_sqlx_query(&method.receiver)).cloned() {
+                probes.awaited_call(call, Some(&argument), rule, span);
+            }
+        }
+        _ => probes.awaited_call(call, None, rule, span),
+    }
+}
+
+/// Returns the name of a method, or of a function that may be one of sqlx's methods: `Executor::execute(&pool, …)`.
+pub(super) fn called_name(call: &Expr) -> Option<&Ident> {
+    match call {
+        Expr::MethodCall(call) => Some(&call.method),
+        Expr::Call(call) => {
+            let Expr::Path(function) = &*call.func else { return None };
+            let mut names = function.path.segments.iter().rev().map(|segment| &segment.ident);
+            let (name, owner) = (names.next()?, names.next()?.to_string());
+            (["Executor", "Acquire", "Connection"].contains(&owner.as_str()) || owner.ends_with("Pool")).then_some(name)
+        }
+        _ => None,
+    }
+}
+
+/// Returns the argument of a call such as `.execute(…)`, unless it is `&mut …`, which is never a pool.
+fn executor(call: &ExprMethodCall) -> Option<&Expr> {
+    let is_query =
+        PoolUse::of(&call.method) == Some(PoolUse::Query) && call.args.len() == 1 && call.turbofish.is_none();
+    let argument = call.args.first().filter(|_| is_query)?;
+    let is_connection = matches!(argument, Expr::Reference(reference) if reference.mutability.is_some());
+    (!is_connection).then_some(argument)
+}
+
+/// Matches `sqlx::query(…).bind(…)` and the like. A bare `query` may be the user's own function.
+fn is_sqlx_query(expression: &Expr) -> bool {
+    match expression {
+        Expr::Call(call) => matches!(&*call.func, Expr::Path(function) if starts_query(&function.path)),
+        Expr::Macro(call) => starts_query(&call.mac.path),
+        Expr::MethodCall(call) => {
+            ["bind", "persistent", "map", "try_map"].iter().any(|method| call.method == method)
+                && is_sqlx_query(&call.receiver)
+        }
+        _ => false,
+    }
+}
+
+fn starts_query(path: &Path) -> bool {
+    let names = path.segments.iter().map(|segment| segment.ident.to_string()).collect::<Vec<_>>();
+    matches!(&names[..], [krate, name] if krate == "sqlx" && (name.starts_with("query") || name == "raw_sql"))
+}

@@ -3,6 +3,7 @@
 //! Cargo unifies features, so `program.rs` is built outside the workspace, with `serde_json`'s optional features.
 //! It shares a database with this test, which has the default `serde_json`.
 
+mod git_dependency;
 mod json;
 mod next_solver;
 mod toolchain;

@@ -4,7 +4,7 @@ use std::error::Error as StdError;
 
 use sqlx::error::BoxDynError;
 
-use crate::error::{Error, LossKind, causes, database_error, library_error};
+use crate::error::{Error, LossCause, causes, database_error, library_error};
 use crate::store::errors::{Fault, fault};
 
 /// What to do with a message whose delivery failed.
@@ -25,8 +25,7 @@ impl Disposition {
     /// - this library's permanent errors, such as [`MissingKey`](Error::MissingKey), [`Expired`](Error::Expired) and
     ///   [`FingerprintMismatch`](Error::FingerprintMismatch);
     /// - [`TransactionLost`](Error::TransactionLost), if the claim was kept, or if the handler returned `Ok` and its later
-    ///   writes [may have committed](crate::guide::errors#writes-after-the-transaction-has-ended). Pass the error that the
-    ///   call returned, because the variant that [`Error::find`] takes out of it does not always say so;
+    ///   writes [may have committed](crate::guide::errors#writes-after-the-transaction-has-ended);
     /// - [`sqlx::Error::Encode`] for a bound value, and [`sqlx::Error::Decode`], unless `#[error(transparent)]`, a `Box`
     ///   or an `Arc` hides the variant;
     /// - values that the database rejects with one of the codes below.
@@ -94,7 +93,7 @@ pub(crate) fn deciding_cause<'e>(error: &'e (dyn StdError + 'static)) -> Option<
 
 /// Classifies one error in a chain of sources. Returns `None` to leave the decision to its source.
 fn is_permanent(error: &(dyn StdError + 'static)) -> Option<bool> {
-    if error.is::<PermanentError>() || LossKind::of(error) == Some(LossKind::Outlived) {
+    if error.is::<PermanentError>() {
         return Some(true);
     }
     if let Some(error) = library_error(error) {
@@ -117,7 +116,7 @@ fn is_permanent(error: &(dyn StdError + 'static)) -> Option<bool> {
 fn is_permanent_library_error(error: &Error) -> bool {
     match error {
         Error::BatchInterrupted { .. } | Error::FingerprintMismatch { .. } | Error::ValueTooLarge { .. } => true,
-        Error::TransactionLost { claim_kept, .. } => *claim_kept,
+        Error::TransactionLost { claim_kept, cause, .. } => *claim_kept || *cause == LossCause::Outlived,
         _ => error.is_invalid_message(),
     }
 }

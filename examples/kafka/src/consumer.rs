@@ -271,7 +271,11 @@ mod tests {
         let finished = Finished::default();
         consumer.attempt(&finished, records(&[(1, 0)])).await.unwrap();
 
-        let committed_early = Error::TransactionLost { consumer: CONSUMER, claim_kept: true };
+        let committed_early = Error::TransactionLost {
+            consumer: CONSUMER,
+            claim_kept: true,
+            cause: idempotent_runtime::LossCause::Other,
+        };
         let results = vec![Some(Err(sqlx::Error::RowNotFound)), Some(Err(committed_early.into()))];
         let remaining = consumer.settle(&finished, records(&[(0, 0), (1, 0)]), results).await.unwrap();
         assert_eq!(remaining.iter().map(|record| record.partition).collect::<Vec<_>>(), [0]);

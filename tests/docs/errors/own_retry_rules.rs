@@ -1,7 +1,7 @@
 //! A service that had retry rules of its own before its handler was converted.
 
 use futures_util::future::join_all;
-use idempotent_runtime::{Disposition, Error, idempotent, is_transient, migrate};
+use idempotent_runtime::{Disposition, Error, idempotent, migrate};
 use servers::{Cut, Database, Proxy};
 use sqlx::{AssertSqlSafe, Executor, MySql, Pool, Postgres, Transaction};
 
@@ -10,19 +10,12 @@ const MAX_ATTEMPTS: usize = 2 * CALLERS;
 const WRITE: &str = "INSERT INTO effects";
 
 /// Decides whether the caller tries again.
-type Rule = fn(&sqlx::Error) -> bool;
-
 fn own_rule(error: &sqlx::Error) -> bool {
     match error {
         sqlx::Error::Io(_) => true,
         sqlx::Error::Database(error) => error.code().as_deref() == Some("40001"),
         _ => false,
     }
-}
-
-/// The service's rule, after it has followed "The library's errors".
-fn extended_rule(error: &sqlx::Error) -> bool {
-    if Error::find(error).is_some() { is_transient(error) } else { own_rule(error) }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -99,24 +92,24 @@ where
     }
 
     /// The service's retry loop.
-    async fn call(pool: &Pool<DB>, handler: Handler, rule: Rule, id: usize) -> Call {
+    async fn call(pool: &Pool<DB>, handler: Handler, id: usize) -> Call {
         let mut attempts = 1;
         loop {
             match Self::attempt(pool, handler, id).await {
-                Err(error) if rule(&error) && attempts < MAX_ATTEMPTS => attempts += 1,
+                Err(error) if own_rule(&error) && attempts < MAX_ATTEMPTS => attempts += 1,
                 result => return Call { attempts, result },
             }
         }
     }
 
     /// Delivers a new message for each caller at once, and cuts every caller's first connection.
-    async fn call_with_cuts(&self, handler: Handler, rule: Rule, cut: Cut) -> Vec<Call> {
+    async fn call_with_cuts(&self, handler: Handler, cut: Cut) -> Vec<Call> {
         self.pool.execute("DELETE FROM effects; DELETE FROM processed_messages").await.unwrap();
         let caller = async |id| {
             let proxy = Proxy::start(self.database.url()).await;
             let pool = Pool::<DB>::connect(proxy.url()).await.unwrap();
             proxy.cut(cut);
-            Self::call(&pool, handler, rule, id).await
+            Self::call(&pool, handler, id).await
         };
         join_all((0..CALLERS).map(caller)).await
     }
@@ -125,8 +118,8 @@ where
         self.pool.fetch_all(select).await.unwrap().len()
     }
 
-    async fn assert_takes_effect_once(&self, handler: Handler, rule: Rule, cut: Cut) {
-        for call in self.call_with_cuts(handler, rule, cut).await {
+    async fn assert_takes_effect_once(&self, handler: Handler, cut: Cut) {
+        for call in self.call_with_cuts(handler, cut).await {
             // On MariaDB, retries that wait for their cut connections' claims can deadlock, and then need another attempt.
             assert!(matches!(call, Call { attempts: 2.., result: Ok(()) }), "{handler:?}, {cut:?}: {call:?}");
         }
@@ -134,35 +127,23 @@ where
         assert_eq!(self.rows("SELECT DISTINCT id FROM effects").await, CALLERS, "{handler:?}, {cut:?}");
     }
 
-    async fn assert_own_rule_gives_up(&self, handler: Handler, cut: Cut, is_expected: fn(&Error) -> bool) {
-        for call in self.call_with_cuts(handler, own_rule, cut).await {
-            assert_fails_at_once(&call, is_expected);
-        }
-        assert_eq!(self.rows("SELECT id FROM effects").await, 0);
-    }
-
     async fn check_a_cut_at_commit(&self) {
-        let cut = Cut::Before("COMMIT");
-        self.assert_takes_effect_once(Handler::HandWritten, own_rule, cut).await;
-        self.assert_own_rule_gives_up(Handler::Converted, cut, |error| matches!(error, Error::CommitUnknown { .. }))
-            .await;
+        self.assert_takes_effect_once(Handler::HandWritten, Cut::Before("COMMIT")).await;
         for handler in [Handler::Converted, Handler::Joined] {
-            self.assert_takes_effect_once(handler, extended_rule, cut).await;
-            self.assert_takes_effect_once(handler, extended_rule, Cut::After("COMMIT")).await;
+            self.assert_takes_effect_once(handler, Cut::Before("COMMIT")).await;
+            self.assert_takes_effect_once(handler, Cut::After("COMMIT")).await;
         }
     }
 
-    async fn check_a_cut_during_a_join(&self) {
-        let cut = Cut::After(WRITE);
-        self.assert_takes_effect_once(Handler::HandWritten, own_rule, cut).await;
-        self.assert_own_rule_gives_up(Handler::Joined, cut, |error| matches!(error, Error::TransactionLost { .. }))
-            .await;
-        self.assert_takes_effect_once(Handler::Joined, extended_rule, cut).await;
+    async fn check_a_cut_during_the_body(&self) {
+        for handler in [Handler::HandWritten, Handler::Converted, Handler::Joined] {
+            self.assert_takes_effect_once(handler, Cut::After(WRITE)).await;
+        }
     }
 
     async fn check_missing_tables(&self) {
         for handler in [Handler::Converted, Handler::Joined] {
-            for call in join_all((0..CALLERS).map(|id| Self::call(&self.pool, handler, extended_rule, id))).await {
+            for call in join_all((0..CALLERS).map(|id| Self::call(&self.pool, handler, id))).await {
                 assert_fails_at_once(&call, |error| matches!(error, Error::NotMigrated { .. }));
                 assert_eq!(Disposition::of(&call.result.unwrap_err()), Disposition::Retry);
             }
@@ -178,15 +159,15 @@ fn assert_fails_at_once(call: &Call, is_expected: fn(&Error) -> bool) {
 }
 
 #[tokio::test]
-async fn a_cut_at_commit_is_retried_only_with_the_extended_rule() {
+async fn the_services_rule_retries_a_cut_at_commit() {
     Service::<Postgres>::new(Database::postgres().await).await.check_a_cut_at_commit().await;
     Service::<MySql>::new(Database::mariadb().await).await.check_a_cut_at_commit().await;
 }
 
 #[tokio::test]
-async fn a_join_that_loses_its_connection_is_retried_only_with_the_extended_rule() {
-    Service::<Postgres>::new(Database::postgres().await).await.check_a_cut_during_a_join().await;
-    Service::<MySql>::new(Database::mariadb().await).await.check_a_cut_during_a_join().await;
+async fn the_services_rule_retries_a_cut_during_the_body() {
+    Service::<Postgres>::new(Database::postgres().await).await.check_a_cut_during_the_body().await;
+    Service::<MySql>::new(Database::mariadb().await).await.check_a_cut_during_the_body().await;
 }
 
 #[tokio::test]

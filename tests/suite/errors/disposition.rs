@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use idempotent_runtime::Disposition::{self, DeadLetter, Retry};
-use idempotent_runtime::{Claim, Error, dead_letter, replay};
+use idempotent_runtime::{Claim, Error, LossCause, dead_letter, replay};
 use sqlx::{AssertSqlSafe, Connection as _, Database, Executor as _};
 
 use crate::Db;
@@ -62,14 +62,17 @@ async fn rejected_values_are_classified_when_they_are_bound() {
 #[test]
 fn library_errors_are_found_in_any_wrapper() {
     let consumer = "tests";
-    let lost = |claim_kept| Error::TransactionLost { consumer, claim_kept };
+    let lost = |claim_kept, cause| Error::TransactionLost { consumer, claim_kept, cause };
     let errors: [(&dyn Fn() -> Error, Disposition); _] = [
         (&|| Error::MissingKey { consumer, part: "id".to_owned(), index: None }, DeadLetter),
         (&|| Error::InProgress { consumer }, Retry),
         (&|| Error::Expired { consumer, index: None }, DeadLetter),
         (&|| Error::FingerprintMismatch { consumer }, DeadLetter),
-        (&|| lost(false), Retry),
-        (&|| lost(true), DeadLetter),
+        (&|| lost(false, LossCause::Other), Retry),
+        (&|| lost(false, LossCause::Outage), Retry),
+        (&|| lost(false, LossCause::Contention), Retry),
+        (&|| lost(false, LossCause::Outlived), DeadLetter),
+        (&|| lost(true, LossCause::Other), DeadLetter),
         (&|| Error::CommitUnknown { consumer, source: sqlx::Error::WorkerCrashed }, Retry),
         (&|| Error::ConsumerCollision { consumer, handlers: String::new() }, Retry),
         (&|| Error::NotMigrated { source: sqlx::Error::WorkerCrashed }, Retry),

@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, Error, dead_letter, deliver, http_status, is_transient, replay};
+use idempotent_runtime::{Claim, Error, LossCause, dead_letter, deliver, http_status, is_transient, join, replay};
 use sqlx::Executor as _;
 use sqlx::pool::PoolOptions;
 use tokio::time::error::Elapsed;
@@ -88,9 +88,22 @@ async fn failed_requests_get_their_status() {
 }
 
 #[tokio::test]
+async fn a_delivery_in_progress_has_the_code_of_contention() {
+    let world = World::new().await;
+    let mut first = world.pool.begin().await.unwrap();
+    join(&mut first, &claim("m"), async |tx| record(tx, "m").await).await.unwrap();
+    let error = deliver(&world.pool, &claim("m").wait(Duration::ZERO), async |tx| record(tx, "m").await).await;
+    let error = error.unwrap_err().into_database_error().unwrap();
+    let code = if <Db as sqlx::Database>::NAME == "SQLite" { "5" } else { "40001" };
+    assert_eq!(error.code().as_deref(), Some(code));
+    assert!(matches!(*error.downcast(), Error::InProgress { .. }));
+}
+
+#[tokio::test]
 async fn every_library_error_has_a_status() {
     let (consumer, index) = ("tests", None);
     let lost_connection = || sqlx::Error::Io(io::ErrorKind::ConnectionReset.into());
+    let lost = |claim_kept, cause| Error::TransactionLost { consumer, claim_kept, cause };
     let errors: [(&dyn Fn() -> Error, bool, u16); _] = [
         (&|| Error::InProgress { consumer }, true, 409),
         (&|| Error::SequenceGap { consumer, expected: 1, number: 2, index }, false, 409),
@@ -103,8 +116,11 @@ async fn every_library_error_has_a_status() {
         (&|| Error::InvalidNumber { consumer }, false, 400),
         (&|| Error::NumberTooLarge { consumer }, false, 400),
         (&|| Error::BelowFirstNumber { consumer, first: 1, number: 0, index }, false, 400),
-        (&|| Error::TransactionLost { consumer, claim_kept: true }, false, 500),
-        (&|| Error::TransactionLost { consumer, claim_kept: false }, false, 500),
+        (&|| lost(true, LossCause::Other), false, 500),
+        (&|| lost(false, LossCause::Other), false, 500),
+        (&|| lost(false, LossCause::Outlived), false, 500),
+        (&|| lost(false, LossCause::Outage), true, 503),
+        (&|| lost(false, LossCause::Contention), true, 503),
         (&|| Error::BatchInterrupted { consumer }, false, 500),
         (&|| Error::ValueTooLarge { bytes: 5_000_000 }, false, 500),
         (&|| Error::PredecessorFailed { consumer, index: 0 }, false, 500),

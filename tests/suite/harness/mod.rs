@@ -36,6 +36,9 @@ use crate::Db;
 
 pub(crate) type Tx<'c> = Transaction<'c, Db>;
 
+/// A retention for tests that only need one to be stated.
+pub(crate) const WEEK: Duration = Duration::from_hours(7 * 24);
+
 /// A database that belongs to a single test.
 pub(crate) struct World {
     /// The pool under test.
@@ -80,6 +83,11 @@ impl World {
     /// Counts the committed claims.
     pub(crate) async fn claims(&self) -> i64 {
         self.number("SELECT count(*) FROM processed_messages").await
+    }
+
+    /// Counts the committed positions, without the handlers' names.
+    pub(crate) async fn positions(&self) -> i64 {
+        self.number("SELECT count(*) FROM processed_messages_positions WHERE consumer <> ''").await
     }
 
     /// Delivers a message whose handler records one effect.

@@ -32,14 +32,22 @@ pub(crate) const WRAPPERS: [fn(sqlx::Error) -> Box<dyn StdError>; 8] = [
     |error| io::Error::other(error).into(),
 ];
 
-/// Asserts what both functions say about an error in every wrapper.
+/// Asserts what both functions say about an error in every wrapper, and that none hides the library's error.
 pub(crate) async fn assert_classified(transient: bool, status: u16, mut fail: impl AsyncFnMut() -> sqlx::Error) {
     for (index, wrap) in WRAPPERS.iter().enumerate() {
         let error = fail().await;
         let text = format!("{error:?} in wrapper {index}");
+        let is_the_librarys = Error::find(&error).is_some();
         let error = wrap(error);
         assert_eq!((is_transient(&*error), http_status(&*error)), (transient, status), "{text}");
+        assert_eq!(Error::find(&*error).is_some(), is_the_librarys, "{text}");
     }
+}
+
+/// Returns whether the error is the `Io` error in which the library reports an outage.
+#[allow(dead_code, reason = "SQLite has no connection to lose")]
+pub(crate) fn is_aborted_connection(error: &sqlx::Error) -> bool {
+    matches!(error, sqlx::Error::Io(error) if error.kind() == io::ErrorKind::ConnectionAborted)
 }
 
 /// Asserts that a delivery ends in `CommitUnknown`, and that each report of the error shows its cause. Returns the cause.

@@ -7,7 +7,7 @@ use tokio::time::resume;
 
 use crate::Db;
 use crate::suite::harness::results::labels;
-use crate::suite::harness::wrappers::reported_cause;
+use crate::suite::harness::wrappers::{assert_classified, is_aborted_connection, reported_cause};
 use crate::suite::harness::{World, deliver_to, record};
 
 #[tokio::test]
@@ -25,6 +25,21 @@ async fn redelivery_resolves_a_lost_commit_reply() {
         assert_eq!(deliver().await.unwrap().is_duplicate(), committed);
     }
     assert_eq!((world.effects().await, world.claims().await), (2, 2));
+}
+
+#[tokio::test]
+async fn a_lost_commit_reply_is_an_io_error_that_is_found_in_any_wrapper() {
+    let world = World::new().await;
+    let proxy = Proxy::start(world.database.url()).await;
+    let pool = PoolOptions::new().max_connections(1).connect(proxy.url()).await.unwrap();
+    assert_classified(true, 503, async || {
+        proxy.cut(Cut::Before("COMMIT"));
+        let error = deliver_to(&pool, "m", async |tx| record(tx, "m").await).await.unwrap_err();
+        assert!(is_aborted_connection(&error), "{error:?}");
+        assert!(matches!(Error::find(&error), Some(Error::CommitUnknown { .. })), "{error}");
+        error
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -56,6 +71,7 @@ async fn a_lost_reply_fails_the_whole_batch_only_if_the_commit_was_shared() {
     let _clock = FrozenClock::start();
     let error = send(&["a", "b"]).await.unwrap_err();
     resume();
+    assert!(is_aborted_connection(&error), "{error:?}");
     assert!(matches!(Error::find(&error), Some(Error::CommitUnknown { .. })), "{error}");
 
     assert_eq!(labels(&send(&["alone", "a", "b"]).await.unwrap()), ["duplicate"; 3]);

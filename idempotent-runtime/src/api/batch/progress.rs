@@ -9,7 +9,7 @@ use crate::api::call::{Codec, DeliveryError};
 use crate::api::report::skipped_outcome;
 use crate::claim::Claim;
 use crate::database::Database;
-use crate::error::{Error, LossKind};
+use crate::error::{Error, LossCause};
 use crate::outcome::Outcome;
 use crate::pipeline::batch::contention::{Contention, Sharing};
 use crate::pipeline::batch::group_run::{Ending, GroupRun};
@@ -124,7 +124,8 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
     ) {
         let own_error = error.as_library_error();
         let ending = run.ending::<DB>(delivery, own_error);
-        self.has_waited |= matches!(own_error.and_then(|error| Error::find(error)), Some(Error::InProgress { .. }));
+        let library_error = own_error.and_then(|error| Error::find(error));
+        self.has_waited |= matches!(library_error, Some(Error::InProgress { .. }));
         self.messages.must_be_returned |= matches!(ending, Ending::EndedEarly { .. } | Ending::CommittedEarly);
 
         if let Some(index) = self.provisional.take()
@@ -133,7 +134,7 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
             message.failure = None;
         }
         let is_alone = run.sharing == Sharing::Alone;
-        let is_outlived = own_error.and_then(|error| LossKind::of(error)) == Some(LossKind::Outlived);
+        let is_outlived = matches!(library_error, Some(Error::TransactionLost { cause: LossCause::Outlived, .. }));
         match ending {
             Ending::Outage => self.abort(error),
             Ending::Refused if is_alone => self.abort(error),
@@ -150,7 +151,7 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
             // At once, because `PredecessorFailed` in its place would ask for a redelivery.
             Ending::EndedEarly { exposed: 1 } if is_outlived => {
                 let last = &run.started[run.started.len() - 1..];
-                self.fail_now(group, last, |consumer| LossKind::Outlived.error(consumer));
+                self.fail_now(group, last, |consumer| LossCause::Outlived.error(consumer).into());
             }
             Ending::RolledBack | Ending::Conflict | Ending::PossibleDeadlock | Ending::EndedEarly { exposed: 1 } => {
                 self.fail_last(group, run, error);
@@ -162,7 +163,7 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
             }
             Ending::CommittedEarly => {
                 let claimed: Vec<_> = delivery.new_messages().collect();
-                self.fail_now(group, &claimed, |consumer| Error::TransactionLost { consumer, claim_kept: true }.into());
+                self.fail_now(group, &claimed, |consumer| Error::committed_early(consumer).into());
             }
         }
     }
@@ -194,9 +195,7 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
                 DeliveryError::Library(error) => error.into(),
                 DeliveryError::Handler(Some(failure)) => failure,
                 // The handler has no error of its own, although its work is gone.
-                DeliveryError::Handler(None) => {
-                    sqlx::Error::from(Error::TransactionLost { consumer, claim_kept: false }).into()
-                }
+                DeliveryError::Handler(None) => sqlx::Error::from(LossCause::Other.error(consumer)).into(),
             });
         }
         index

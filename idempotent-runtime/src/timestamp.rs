@@ -16,7 +16,7 @@ mod unix;
 
 #[cfg(feature = "json")]
 pub use json::{JsonExt, JsonTimestamp};
-pub(crate) use number::NumberKind;
 pub use number::{Countable, Number, countable};
+pub(crate) use number::{NeedsNoTies, NumberKind};
 pub(crate) use occurred_at::{EventTime, OccurredAt};
 pub use unix::{Timestamp, UnixMillis, UnixSeconds};

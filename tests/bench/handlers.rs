@@ -87,7 +87,7 @@ pub(crate) async fn replay<DB: Backend>(tx: &mut Transaction<'_, DB>, event: &Cr
     Ok(event.receipt())
 }
 
-#[idempotent(key = "{event.id}", consumer = "bench.dated", occurred_at = "event.created")]
+#[idempotent(key = "{event.id}", consumer = "bench.dated", occurred_at = "event.created", retention = "7d")]
 pub(crate) async fn occurred_at<DB: Backend>(tx: &mut Transaction<'_, DB>, event: &Credit) -> sqlx::Result<()> {
     apply(tx, event).await
 }

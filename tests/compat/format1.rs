@@ -28,7 +28,7 @@ async fn the_upgrade_keeps_every_row<DB: Engine>() {
         let sql = format!(
             "SELECT {expression} FROM (
                 SELECT expires_at AS at FROM processed_messages
-                UNION ALL SELECT updated_at FROM processed_messages_positions
+                UNION ALL SELECT updated_at FROM processed_messages_positions WHERE consumer <> ''
              ) AS times ORDER BY 1"
         );
         db.run(&sql).await

@@ -121,11 +121,12 @@ impl<DB: Engine> TestDb<DB> {
         DB::rows(&self.pool, sql).await
     }
 
-    /// The claims and positions, without the columns that depend on the clock or on chance.
+    /// The claims and positions, without the handlers' names and the columns that depend on the clock or on chance.
     pub(crate) async fn contents(&self) -> Vec<String> {
         let sql = format!(
             "SELECT consumer, sender, claim.key, {}, value FROM processed_messages AS claim ORDER BY 1, 2, 3;
-             SELECT consumer, sender, entity, number FROM processed_messages_positions ORDER BY 1, 2, 3",
+             SELECT consumer, sender, entity, number FROM processed_messages_positions WHERE consumer <> ''
+             ORDER BY 1, 2, 3",
             DB::HEX_FINGERPRINT
         );
         self.run(&sql).await

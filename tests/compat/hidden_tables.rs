@@ -7,7 +7,7 @@ use sqlx::postgres::PgConnectOptions;
 use sqlx::{PgPool, Postgres};
 
 use crate::golden::format2::plain;
-use crate::harness::{Engine, TestDb};
+use crate::harness::{Engine, TestDb, assert_not_migrated};
 
 type Db = TestDb<Postgres>;
 
@@ -59,15 +59,23 @@ async fn assert_is_quiet(pool: &PgPool) {
 }
 
 #[tokio::test]
-async fn a_rotated_login_is_warned_and_starts_without_access_to_the_old_schema() {
+async fn a_rotated_login_is_refused_until_its_path_is_restored() {
     let db = Db::empty().await;
     let old_login = new_login(&db).await;
     db.run(&format!("CREATE SCHEMA AUTHORIZATION {}", old_login.get_username())).await;
-    assert_is_quiet(&PgPool::connect_lazy_with(old_login.clone())).await;
+    let (schema, old_pool) = (old_login.get_username(), PgPool::connect_lazy_with(old_login.clone()));
+    assert_is_quiet(&old_pool).await;
+    assert_eq!(plain(&old_pool, "old").await.unwrap(), Outcome::Processed(()));
 
-    let pool = PgPool::connect_lazy_with(new_login(&db).await);
-    assert_warns_once(&pool, "public", old_login.get_username()).await;
-    assert_eq!(plain(&pool, "new").await.unwrap(), Outcome::Processed(()));
+    let login = new_login(&db).await;
+    let error = migrate(&PgPool::connect_lazy_with(login.clone())).await.unwrap_err();
+    assert_not_migrated(&error, &format!("are in [{schema:?}]"));
+    assert_eq!(db.run("SELECT 1 FROM pg_tables WHERE schemaname = 'public'").await, [""; 0]);
+
+    db.run(&format!("GRANT {schema} TO {}", login.get_username())).await;
+    let restored = with_path(login, &format!("{schema},public"));
+    assert_is_quiet(&restored).await;
+    assert_eq!(plain(&restored, "old").await.unwrap(), Outcome::Duplicate);
 }
 
 #[tokio::test]
@@ -101,7 +109,7 @@ async fn tables_that_have_left_the_path_are_found() {
     ] {
         let db = Db::load("format2").await;
         db.run(&format!("CREATE SCHEMA a; {change}")).await;
-        assert_warns_once(&db.pool, "public", schema).await;
+        assert_warns_once(&with_path(options(&db), "public"), "public", schema).await;
     }
 }
 
@@ -143,7 +151,7 @@ async fn migrate_in_is_quiet_and_a_warning_names_all_of_its_schemas() {
     assert_eq!(warnings(), [""; 0]);
     assert!(log::has_line(&["INFO", "creating the tables", r#"schema="a""#]));
 
-    migrate(&db.pool).await.unwrap();
+    migrate(&with_path(options(&db), "public")).await.unwrap();
     assert_eq!(warnings().len(), 1);
     assert!(log::has_line(&[r#"are in ["a", "b"]"#]), "{}", log::text());
 }

@@ -49,7 +49,10 @@ async fn the_upgrade_resumes_after_any_step<DB: Engine>() {
 
         migrate(&db.pool).await.unwrap();
         assert_eq!((db.contents().await, db.run(DB::DESCRIBE).await), expected, "after step {done}");
-        assert_eq!(db.run("SELECT DISTINCT token FROM processed_messages_positions").await, ["-1"]);
+        assert_eq!(
+            db.run("SELECT DISTINCT token FROM processed_messages_positions WHERE consumer <> ''").await,
+            ["-1"]
+        );
     }
 }
 

@@ -28,6 +28,5 @@ mod hidden_tables;
 mod interruptions;
 mod nanoseconds;
 mod privileges;
-mod renames;
 mod schemas;
 mod sql_files;

@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, Outcome, UnixMillis, deliver_each, join, position_of};
+use idempotent_runtime::{Claim, Outcome, Ties, UnixMillis, deliver_each, join, position_of};
 use tokio::time::timeout;
 
 use crate::format1::upgraded;
@@ -28,7 +28,7 @@ const READINGS: [(i64, Outcome<()>); 5] = [
 ];
 
 fn reading(offset: i64) -> Claim {
-    Claim::new("tests.observe", offset).unwrap().sequence("boiler", UnixMillis(OBSERVED_AT.0 + offset))
+    Claim::new("tests.observe", offset).unwrap().sequence("boiler", UnixMillis(OBSERVED_AT.0 + offset)).ties(Ties::Skip)
 }
 
 async fn timestamp_positions_keep_their_order<DB: Engine>() {

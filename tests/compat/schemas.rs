@@ -107,7 +107,7 @@ async fn creating_a_missing_table_hides_no_claim() {
     let pool = tenant(&db, "a").await;
     migrate(&pool).await.unwrap();
     assert_eq!(plain(&pool, "evt_1").await.unwrap(), Outcome::Duplicate);
-    assert_eq!(db.run("SELECT count(*) FROM public.processed_messages_positions").await, ["0"]);
+    assert_eq!(db.run("SELECT count(*) FROM public.processed_messages_positions WHERE consumer <> ''").await, ["0"]);
 }
 
 #[tokio::test]

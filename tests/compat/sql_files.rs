@@ -34,7 +34,7 @@ async fn files_keep_format_2_as_it_is<DB: Engine>() {
 async fn snapshot<DB: Engine>(db: &TestDb<DB>) -> [Vec<String>; 3] {
     let other_columns = "
         SELECT token, processed_at, expires_at FROM processed_messages ORDER BY 1, 2, 3;
-        SELECT token, updated_at FROM processed_messages_positions ORDER BY 1, 2";
+        SELECT token, updated_at FROM processed_messages_positions WHERE consumer <> '' ORDER BY 1, 2";
     [db.contents().await, db.run(other_columns).await, db.run(DB::DESCRIBE).await]
 }
 

@@ -7,7 +7,7 @@ struct Event {
     id: String,
 }
 
-#[idempotent(key = "{event.id}", occurred_at = "{event.created}")]
+#[idempotent(key = "{event.id}", occurred_at = "{event.created}", retention = "7d")]
 async fn handler(_tx: &mut SqliteTransaction<'_>, event: &Event) -> sqlx::Result<()> {
     Ok(())
 }

@@ -8,7 +8,7 @@ struct Event {
     created: i64,
 }
 
-#[idempotent(key = "{event.id}", occurred_at = "event.created")]
+#[idempotent(key = "{event.id}", occurred_at = "event.created", retention = "7d")]
 async fn handler(_tx: &mut SqliteTransaction<'_>, event: &Event) -> sqlx::Result<()> {
     Ok(())
 }

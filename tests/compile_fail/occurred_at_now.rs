@@ -7,7 +7,7 @@ struct Event {
     id: String,
 }
 
-#[idempotent(key = "{event.id}", occurred_at = "SystemTime::now()")]
+#[idempotent(key = "{event.id}", occurred_at = "SystemTime::now()", retention = "7d")]
 async fn handler(_tx: &mut SqliteTransaction<'_>, event: &Event) -> sqlx::Result<()> {
     Ok(())
 }

@@ -21,6 +21,7 @@ fn assert_missing_key(result: sqlx::Result<Outcome<()>>) {
 
 #[idempotent(
     key = r#"{event["a.b"][0]}:{event["}\"{ é"]}"#,
+    retention = "7d",
     occurred_at = r#"event["created"]"#,
     sequence(entity = r#"{event["a.b"][1].as_str()}"#, number = r#"event["version"]"#),
     fingerprint = r#"{event["data"]}"#

@@ -17,7 +17,7 @@ struct Shop<T> {
     prices: Vec<u32>,
 }
 
-#[idempotent(key = "{event.id}", occurred_at = "event.created")]
+#[idempotent(key = "{event.id}", occurred_at = "event.created", retention = "7d")]
 async fn borrowing<'a>(
     tx: &mut SqliteTransaction<'_>,
     event: &'a Event,

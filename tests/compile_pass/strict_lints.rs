@@ -137,6 +137,7 @@ async fn mutable_batch(
 
 #[idempotent(
     key = "{event.id}",
+    retention = "7d",
     occurred_at = "event.created",
     sequence(entity = "{event.kind}", number = "event.cents"),
     fingerprint = "{event.cents}",

@@ -73,6 +73,7 @@ impl Mode {
             Self::JoinEach => "join_each",
         };
         let keyed = |key: &str| Claim::new(consumer, key).unwrap();
+        let dated = |key: &str| keyed(key).retention(Duration::from_hours(24));
         let numbered = |entity: &str, number: i64| Claim::in_sequence(consumer, entity, number).unwrap();
         let entry = |key: &str, number: i64| keyed(key).sequence("account", number).consecutive_from(1);
         let [comment, quote] = AWKWARD_TEXTS;
@@ -83,14 +84,17 @@ impl Mode {
             Message::new(keyed(comment).sender(quote).sequence(comment, 1), "processed"),
             Message::new(keyed(quote).sender(comment).sequence(quote, 1), "processed"),
             Message::new(keyed(&"long".repeat(100)), "processed"),
-            Message::new(keyed("dated").occurred_at(SystemTime::now() + Duration::from_hours(1)), "processed"),
+            Message::new(dated("dated").occurred_at(SystemTime::now() + Duration::from_hours(1)), "processed"),
             Message::new(keyed("impatient").sender(comment).wait(Duration::ZERO), "processed"),
             Message::new(keyed("first").sequence("order", 5), "processed"),
             Message::new(keyed("second").sequence("order", 6), "processed"),
             Message::new(keyed("tied").sequence("order", 6).ties(Ties::Run), "processed"),
             Message::new(keyed("late").sequence("order", 4), "stale"),
             Message::new(keyed("first").sequence("another order", 1), "replayed"),
-            Message::new(keyed("timed").sequence("sensor", UnixMillis(1_760_000_000_000)), "processed"),
+            Message::new(
+                keyed("timed").sequence("sensor", UnixMillis(1_760_000_000_000)).ties(Ties::Skip),
+                "processed",
+            ),
             Message::new(numbered("partition", 0), "processed"),
             Message::new(numbered("partition", 1), "processed"),
             Message::new(numbered("partition", 1), "stale"),
@@ -104,7 +108,7 @@ impl Mode {
             messages.extend([
                 Message::new(keyed("paid").fingerprint(100), "processed"),
                 Message::new(keyed("paid").fingerprint(900), "failed"),
-                Message::new(keyed("expired").occurred_at(SystemTime::UNIX_EPOCH), "failed"),
+                Message::new(dated("expired").occurred_at(SystemTime::UNIX_EPOCH), "failed"),
                 Message::new(entry("after a gap", 5), "failed"),
                 Message::new(entry("below the first", 0), "failed"),
                 Message::new(numbered("unopened journal", 1).consecutive_from(0), "failed"),

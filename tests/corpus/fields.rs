@@ -103,7 +103,7 @@ impl Deref for ReadOnly {
     }
 }
 
-/// The first line of the body is the remedy in `docs/upgrading.md`.
+/// The first line of the body makes it capture the whole argument.
 #[idempotent(key = "{message.id}")]
 async fn only_deref(tx: &mut SqliteTransaction<'_>, message: ReadOnly) -> sqlx::Result<()> {
     let _ = &message;

@@ -46,6 +46,7 @@ struct OrderChanged {
 #[idempotent(
     consumer = "shop.orders",
     key = "{event.id}",
+    retention = "7d",
     occurred_at = "event.created",
     sequence(entity = "{event.order}", number = "event.created.0")
 )]

@@ -6,10 +6,10 @@ async fn capture(
 ) -> ::idempotent_runtime::__private::WithOutcome<Captured> {
     let __pool = pool;
     let __claim = &::idempotent_runtime::__private::register!(
-        ::idempotent_runtime::__private::Handler { consumer : "shop.capture", key :
-        "{payment.id}", sender : "{payment.provider}", retention : 604800, entity : "",
-        fingerprint : "", parameters : & ["payment"], options : "", },
-        300714677543533689u64
+        ::idempotent_runtime::__private::Handler { consumer : "shop.capture",
+        has_default_name : true, key : "{payment.id}", sender : "{payment.provider}",
+        retention : ::core::option::Option::None, entity : "", fingerprint : "",
+        parameters : & ["payment"], options : "", }, 300714677543533689u64
     )
         .claim(
             &[&::idempotent_runtime::__private::fields(&payment).id],
@@ -45,10 +45,10 @@ async fn capture(
     payment: &Payment,
 ) -> ::idempotent_runtime::__private::WithOutcome<Captured> {
     let __claim = &::idempotent_runtime::__private::register!(
-        ::idempotent_runtime::__private::Handler { consumer : "shop.capture", key :
-        "{payment.id}", sender : "{payment.provider}", retention : 604800, entity : "",
-        fingerprint : "", parameters : & ["payment"], options : "", },
-        300714677543533689u64
+        ::idempotent_runtime::__private::Handler { consumer : "shop.capture",
+        has_default_name : true, key : "{payment.id}", sender : "{payment.provider}",
+        retention : ::core::option::Option::None, entity : "", fingerprint : "",
+        parameters : & ["payment"], options : "", }, 300714677543533689u64
     )
         .claim(
             &[&::idempotent_runtime::__private::fields(&payment).id],

@@ -7,9 +7,10 @@ async fn grant_credit(
 ) -> sqlx::Result<::idempotent_runtime::Outcome<i64>> {
     let __pool = pool;
     let __claim = &::idempotent_runtime::__private::register!(
-        ::idempotent_runtime::__private::Handler { consumer : "shop.grant_credit", key :
-        "{event.id}", sender : "", retention : 604800, entity : "", fingerprint : "",
-        parameters : & ["event"], options :
+        ::idempotent_runtime::__private::Handler { consumer : "shop.grant_credit",
+        has_default_name : true, key : "{event.id}", sender : "", retention :
+        ::core::option::Option::None, entity : "", fingerprint : "", parameters : &
+        ["event"], options :
         "isolation = \"serializable\", batch(name = \"grant_credits\", over = \"event\")",
         }, 9152109277857208135u64
     )
@@ -41,9 +42,10 @@ async fn grant_credit(
     event: &Credit,
 ) -> sqlx::Result<::idempotent_runtime::Outcome<i64>> {
     let __claim = &::idempotent_runtime::__private::register!(
-        ::idempotent_runtime::__private::Handler { consumer : "shop.grant_credit", key :
-        "{event.id}", sender : "", retention : 604800, entity : "", fingerprint : "",
-        parameters : & ["event"], options :
+        ::idempotent_runtime::__private::Handler { consumer : "shop.grant_credit",
+        has_default_name : true, key : "{event.id}", sender : "", retention :
+        ::core::option::Option::None, entity : "", fingerprint : "", parameters : &
+        ["event"], options :
         "isolation = \"serializable\", batch(name = \"grant_credits\", over = \"event\")",
         }, 9152109277857208135u64
     )
@@ -93,9 +95,10 @@ async fn grant_credits(
         |event| {
             ::idempotent_runtime::__private::Handler {
                 consumer: "shop.grant_credit",
+                has_default_name: true,
                 key: "{event.id}",
                 sender: "",
-                retention: 604800,
+                retention: ::core::option::Option::None,
                 entity: "",
                 fingerprint: "",
                 parameters: &["event"],

@@ -9,10 +9,11 @@ async fn import<DB: Database>(
         &events,
         |event| {
             ::idempotent_runtime::__private::register!(
-                ::idempotent_runtime::__private::Handler { consumer : "shop.import", key
-                : "{event.id}", sender : "", retention : 604800, entity : "", fingerprint
-                : "", parameters : & ["events"], options : "each = \"event in events\"",
-                }, 2174927725445646827u64
+                ::idempotent_runtime::__private::Handler { consumer : "shop.import",
+                has_default_name : true, key : "{event.id}", sender : "", retention :
+                ::core::option::Option::None, entity : "", fingerprint : "", parameters :
+                & ["events"], options : "each = \"event in events\"", },
+                2174927725445646827u64
             )
                 .claim(
                     &[&::idempotent_runtime::__private::fields(&event).id],
@@ -54,10 +55,11 @@ async fn import<DB: Database>(
         &events,
         |event| {
             ::idempotent_runtime::__private::register!(
-                ::idempotent_runtime::__private::Handler { consumer : "shop.import", key
-                : "{event.id}", sender : "", retention : 604800, entity : "", fingerprint
-                : "", parameters : & ["events"], options : "each = \"event in events\"",
-                }, 2174927725445646827u64
+                ::idempotent_runtime::__private::Handler { consumer : "shop.import",
+                has_default_name : true, key : "{event.id}", sender : "", retention :
+                ::core::option::Option::None, entity : "", fingerprint : "", parameters :
+                & ["events"], options : "each = \"event in events\"", },
+                2174927725445646827u64
             )
                 .claim(
                     &[&::idempotent_runtime::__private::fields(&event).id],

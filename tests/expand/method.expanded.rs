@@ -16,10 +16,10 @@ async fn ship(
             has_compound_key: true,
         },
         ::idempotent_runtime::__private::register!(
-            ::idempotent_runtime::__private::Handler { consumer : "shop.ship", key :
-            "{self.region}:{order.id}", sender : "", retention : 2592000, entity : "",
-            fingerprint : "", parameters : & ["order"], options : "", },
-            8898434360688487989u64
+            ::idempotent_runtime::__private::Handler { consumer : "shop.ship",
+            has_default_name : false, key : "{self.region}:{order.id}", sender : "",
+            retention : ::core::option::Option::Some(2592000), entity : "", fingerprint :
+            "", parameters : & ["order"], options : "", }, 8898434360688487989u64
         )
             .claim(
                 &[
@@ -71,10 +71,10 @@ async fn ship(
             has_compound_key: true,
         },
         ::idempotent_runtime::__private::register!(
-            ::idempotent_runtime::__private::Handler { consumer : "shop.ship", key :
-            "{self.region}:{order.id}", sender : "", retention : 2592000, entity : "",
-            fingerprint : "", parameters : & ["order"], options : "", },
-            8898434360688487989u64
+            ::idempotent_runtime::__private::Handler { consumer : "shop.ship",
+            has_default_name : false, key : "{self.region}:{order.id}", sender : "",
+            retention : ::core::option::Option::Some(2592000), entity : "", fingerprint :
+            "", parameters : & ["order"], options : "", }, 8898434360688487989u64
         )
             .claim(
                 &[

@@ -18,10 +18,10 @@ async fn grant_credit(
         ::idempotent_runtime::__private::probe(state).borrowable()
     };
     let __claim = &::idempotent_runtime::__private::register!(
-        ::idempotent_runtime::__private::Handler { consumer : "shop.grant_credit", key :
-        "{id}", sender : "account", retention : 604800, entity : "", fingerprint : "",
-        parameters : & ["state", "id", "account"], options : "", },
-        18113266056368999822u64
+        ::idempotent_runtime::__private::Handler { consumer : "shop.grant_credit",
+        has_default_name : true, key : "{id}", sender : "account", retention :
+        ::core::option::Option::None, entity : "", fingerprint : "", parameters : &
+        ["state", "id", "account"], options : "", }, 18113266056368999822u64
     )
         .claim(&[&id], &[], &[], &[]);
     return ::idempotent_runtime::__private::report_single(
@@ -90,10 +90,10 @@ async fn grant_credit(
         ::idempotent_runtime::__private::probe(state).borrowable()
     };
     let __claim = &::idempotent_runtime::__private::register!(
-        ::idempotent_runtime::__private::Handler { consumer : "shop.grant_credit", key :
-        "{id}", sender : "account", retention : 604800, entity : "", fingerprint : "",
-        parameters : & ["state", "id", "account"], options : "", },
-        18113266056368999822u64
+        ::idempotent_runtime::__private::Handler { consumer : "shop.grant_credit",
+        has_default_name : true, key : "{id}", sender : "account", retention :
+        ::core::option::Option::None, entity : "", fingerprint : "", parameters : &
+        ["state", "id", "account"], options : "", }, 18113266056368999822u64
     )
         .claim(&[&id], &[], &[], &[]);
     return ::idempotent_runtime::__private::report_single(

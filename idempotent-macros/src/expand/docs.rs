@@ -122,9 +122,14 @@ fn describe_identity(options: &Options) -> Vec<String> {
             code(&key.source),
             link("Error::MissingKey", options),
         ));
-        items.push(format!(
-            "- **Retention** {retention}: a key is remembered for at least this long, and until it is purged."
-        ));
+        items.push(match retention {
+            Some(retention) => {
+                format!(
+                    "- **Retention** {retention}: a key is remembered for at least this long, and until it is purged."
+                )
+            }
+            None => "- **Retention** none: the claims are kept, and no purge deletes them.".to_owned(),
+        });
     }
     items.extend(options.sequence.as_ref().map(|sequence| describe_sequence(sequence, options)));
     items
@@ -182,8 +187,8 @@ fn describe_sequence(sequence: &Sequence, options: &Options) -> String {
         );
     }
     let comparison = match sequence.ties {
-        Ties::Skip => "greater than",
-        Ties::Run => "greater than or equal to (`ties = \"run\"`)",
+        None | Some(Ties::Skip) => "greater than",
+        Some(Ties::Run) => "greater than or equal to (`ties = \"run\"`)",
     };
     // With `replay`, a duplicate has two possible outcomes.
     let duplicate = if options.replay.is_some() { "a duplicate".to_owned() } else { link("Outcome::Duplicate") };

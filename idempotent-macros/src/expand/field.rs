@@ -12,7 +12,7 @@ pub(super) fn reference(field: &Field, options: &Options) -> TokenStream {
     Access::new(field, &field.steps, options).into_reference()
 }
 
-/// Like [`reference()`], for a field that identifies a message or an entity. On a JSON value, `.to_string()` would give
+/// Like [`reference()`], for a field that identifies a message, a sender or an entity. On a JSON value, `.to_string()` would give
 /// every message without an id the text `null`, so the runtime checks its result.
 pub(super) fn identifying_reference(field: &Field, options: &Options) -> TokenStream {
     match field.steps.split_last() {

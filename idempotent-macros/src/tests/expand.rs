@@ -84,7 +84,8 @@ fn every_option_is_documented() {
         (r#"consumer = "billing""#, "**Consumer** `billing`"),
         (r#"sender = "{event.source}""#, "**Sender** `{event.source}`"),
         (r#"retention = "30d""#, "**Retention** 30 days"),
-        (r#"occurred_at = "event.created""#, "**Occurred at** `event.created`"),
+        ("", "**Retention** none: the claims are kept"),
+        (r#"occurred_at = "event.created", retention = "7d""#, "**Occurred at** `event.created`"),
         (r#"sequence(entity = "{event.order}", number = "event.version")"#, "is greater than the last"),
         (r#"sequence(entity = "{event.order}", number = "event.version", ties = "run")"#, "greater than or equal to"),
         (r#"sequence(entity = "{event.order}", number = "event.n", consecutive_from = 0)"#, "`consecutive_from = 0`"),
@@ -135,6 +136,7 @@ fn a_sentence_appears_only_with_the_options_that_make_it_true() {
     let batch = r#"batch(name = "all", over = "event")"#;
     let (time, wait) = (r#"occurred_at = "event.created""#, r#"wait = "1s""#);
     let fingerprint = r#"fingerprint = "{event.cents}""#;
+    let week = r#"retention = "7d""#;
     let documentation = |options: &[&str]| {
         let expanded = expand_text(&options.join(", "), item);
         assert!(expanded.contains("**Consumer**"), "{expanded}");
@@ -146,8 +148,9 @@ fn a_sentence_appears_only_with_the_options_that_make_it_true() {
         ("Outcome::Duplicate) if its key is known", vec![key, newest], vec![newest]),
         ("a duplicate if its key is known", vec![key, newest, "replay"], vec![key, newest]),
         ("A duplicate uses up its number", vec![key, consecutive], vec![consecutive]),
-        ("FutureTimestamp", vec![key, newest, time], vec![key, time]),
-        ("Expired", vec![key, newest, time], vec![newest, time]),
+        ("FutureTimestamp", vec![key, newest, time, week], vec![key, time, week]),
+        ("Expired", vec![key, newest, time, week], vec![newest, time]),
+        ("**Retention**", vec![key], vec![newest]),
         ("SQLite ignores it", vec![key, wait, "join"], vec![key, wait]),
         ("message or entity", vec![newest, wait], vec![key, wait]),
         ("keys must be unique", vec![key], vec![newest]),

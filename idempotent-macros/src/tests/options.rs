@@ -34,9 +34,11 @@ fn assert_is_rejected(options: &[&str], message: &str) {
 #[test]
 fn each_value_reaches_the_runtime() {
     for (option, expected) in [
-        ("", "retention:604800,"),
-        (r#"retention = "1s""#, "retention:1,"),
-        (r#"retention = "6min""#, "retention:360,"),
+        ("", "retention:::core::option::Option::None,"),
+        ("", "has_default_name:true,"),
+        (r#"consumer = "shop.grant""#, "has_default_name:false,"),
+        (r#"retention = "1s""#, "retention:::core::option::Option::Some(1),"),
+        (r#"retention = "6min""#, "retention:::core::option::Option::Some(360),"),
         (r#"wait = "0ms""#, "from_millis(0u64)"),
         (r#"wait = "3ms""#, "from_millis(3u64)"),
         (r#"wait = "3s""#, "from_millis(3000u64)"),
@@ -62,7 +64,7 @@ fn each_value_reaches_the_runtime() {
 #[test]
 fn each_value_is_named_in_the_handlers_documentation() {
     for (option, expected) in [
-        ("", "**Retention** 7 days:"),
+        ("", "**Retention** none:"),
         (r#"wait = "0s""#, "**Wait** 0 seconds:"),
         (r#"wait = "1m""#, "**Wait** 1 minute:"),
         (r#"wait = "2h""#, "**Wait** 2 hours:"),

@@ -26,6 +26,7 @@ const CONFLICTS: &[Conflict] = &[
 
 pub(super) fn check(arguments: &Arguments, handler: &Handler, errors: &mut Errors) {
     check_key(arguments, handler, errors);
+    check_occurred_at(arguments, errors);
     check_ties(arguments, errors);
     for Conflict { option, with, reason } in CONFLICTS {
         if arguments.has(option) && arguments.has(with) {
@@ -59,6 +60,17 @@ fn check_key(arguments: &Arguments, handler: &Handler, errors: &mut Errors) {
     }
     for option in REQUIRE_KEY.iter().filter_map(|option| arguments.name(option)) {
         errors.report(option, format!("`{option}` requires `key`"));
+    }
+}
+
+fn check_occurred_at(arguments: &Arguments, errors: &mut Errors) {
+    if arguments.has("occurred_at") && arguments.has("key") && !arguments.has("retention") && !arguments.has_unknown {
+        errors.report(
+            arguments.name("occurred_at"),
+            "with `key`, `occurred_at` requires `retention`, the age at which a message without a claim is rejected; \
+             if the handler is deployed, write `retention = \"7d\"` if it already had `occurred_at`, and otherwise \
+             `retention = \"36500d\"`; before you give it another value, read `idempotent_runtime::guide::changing`",
+        );
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::claim::Claim;
 use crate::error::Error;
-use crate::pipeline::delivery::validate;
+use crate::pipeline::validation::validate_values;
 
 impl Claim {
     /// Returns the key in its [stored form](crate::guide::keys#the-stored-form), to find the claim's row with SQL.
@@ -28,7 +28,7 @@ impl Claim {
     /// If the claim is invalid, returns the error that its delivery would, including [`Error::ConsumerCollision`]. Returns
     /// [`Error::MissingKey`] if it has no key.
     pub fn stored_key(&self) -> sqlx::Result<&str> {
-        validate(self)?;
+        validate_values(self)?;
         if self.key.is_empty() { Err(self.missing_part("key")) } else { Ok(&self.key) }
     }
 
@@ -40,7 +40,7 @@ impl Claim {
     /// If the claim is invalid, returns the error that its delivery would. For a blank sender, that is
     /// [`Error::MissingKey`].
     pub fn stored_sender(&self) -> sqlx::Result<&str> {
-        validate(self)?;
+        validate_values(self)?;
         Ok(&self.sender)
     }
 
@@ -52,7 +52,7 @@ impl Claim {
     /// If the claim is invalid, returns the error that its delivery would. Returns [`Error::MissingKey`] if it has no
     /// entity.
     pub fn stored_entity(&self) -> sqlx::Result<&str> {
-        validate(self)?;
+        validate_values(self)?;
         let position = self.position.as_ref().ok_or_else(|| self.missing_part("entity"))?;
         Ok(&position.entity)
     }

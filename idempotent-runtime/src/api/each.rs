@@ -14,7 +14,6 @@ use crate::pipeline::nesting::reported_index;
 ///
 /// This is the equivalent of `#[idempotent(each = "…")]`. The messages succeed or fail together; for a result for each
 /// one, use [`deliver_batch`](crate::deliver_batch). If several messages have the same key, only the first is new.
-/// Fingerprints are not compared.
 ///
 /// To spawn the returned future, pass owned messages. The attribute has no such restriction.
 ///
@@ -22,6 +21,9 @@ use crate::pipeline::nesting::reported_index;
 ///
 /// Returns the same errors as [`deliver`](crate::deliver). A message that lacks a key or has expired fails the whole
 /// call, and the error contains its index, unless the call is made inside another handler.
+///
+/// Returns [`sqlx::Error::InvalidArgument`] if a claim has a [`fingerprint`](Claim::fingerprint), because the call cannot
+/// reject a single message.
 pub async fn deliver_each<DB, M, T, E, F>(pool: &Pool<DB>, messages: Vec<(Claim, M)>, handler: F) -> Result<Batch<T>, E>
 where
     DB: Database,

@@ -5,6 +5,7 @@ pub(crate) mod call;
 mod claim_rows;
 pub(crate) mod deliver;
 pub(crate) mod each;
+mod hidden_tables;
 pub(crate) mod join;
 pub(crate) mod migrate;
 pub(crate) mod position;

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::delivery::{Decision, Delivery, Mode};
+use super::delivery::{Decision, Delivery};
 use crate::store::interface::Store;
 use crate::store::rows::PrimaryKey;
 use crate::store::timeout::with_timeout;
@@ -23,7 +23,7 @@ pub(super) async fn compare_with_stored<DB: Store>(
 ) -> sqlx::Result<Originals> {
     let mut duplicates = Vec::new();
     for (index, claim) in delivery.claims.iter().enumerate() {
-        let needs_original = delivery.mode != Mode::Each && (delivery.replays || claim.fingerprint.is_some());
+        let needs_original = delivery.replays || claim.fingerprint.is_some();
         if needs_original && delivery.work.decisions[index] != Decision::Run {
             duplicates.extend(PrimaryKey::of_claim(claim).map(|key| (index, key)));
         }
@@ -60,6 +60,5 @@ pub(super) fn compare_with_earlier(delivery: &Delivery<'_>, index: usize, origin
 }
 
 fn conflicts(delivery: &Delivery<'_>, index: usize, original: Option<&[u8]>) -> bool {
-    delivery.mode != Mode::Each
-        && original.is_some_and(|original| delivery.claims[index].fingerprint_conflicts_with(original))
+    original.is_some_and(|original| delivery.claims[index].fingerprint_conflicts_with(original))
 }

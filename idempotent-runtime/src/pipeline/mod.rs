@@ -3,6 +3,7 @@
 //! | module | job |
 //! |---|---|
 //! | `delivery` | the state that the steps share |
+//! | `validation` | rejects a claim that cannot be used |
 //! | `attempt`, `waiting` | get a connection, begin, and retry while another delivery holds the claim |
 //! | `claims`, `duplicates`, `input_order`, `sequence`, `expiry` | insert the claims, and decide which messages run |
 //! | `commit` | commit or roll back |
@@ -25,4 +26,5 @@ mod outlived;
 mod pools;
 pub(crate) mod savepoint;
 mod sequence;
+pub(crate) mod validation;
 pub(crate) mod waiting;

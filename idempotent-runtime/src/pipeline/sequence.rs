@@ -15,7 +15,8 @@ use crate::store::upsert::OnConflict;
 pub(super) fn validate(claim: &Claim) -> sqlx::Result<()> {
     let Claim { consumer, index, ties, .. } = *claim;
     if let Some(first) = claim.consecutive_from {
-        let (&Some(Position { number, is_timestamp: false, .. }), Ties::Skip) = (&claim.position, ties) else {
+        let (&Some(Position { number, is_timestamp: false, .. }), None | Some(Ties::Skip)) = (&claim.position, ties)
+        else {
             let problem = "`consecutive_from` requires a `sequence` with an integer number, not a timestamp, and \
                            cannot be combined with `ties = \"run\"`; if the handler is deployed, read \
                            `idempotent_runtime::guide::changing` first";
@@ -26,7 +27,7 @@ pub(super) fn validate(claim: &Claim) -> sqlx::Result<()> {
         }
     }
     // Only a key can tell a tie from a redelivery.
-    if ties == Ties::Run && claim.key.is_empty() {
+    if ties == Some(Ties::Run) && claim.key.is_empty() {
         return Err(Error::MissingKey { consumer, part: "key".to_owned(), index }.into());
     }
     Ok(())

@@ -4,12 +4,10 @@ use std::num::IntErrorKind::{NegOverflow, PosOverflow};
 
 use serde_json::Value;
 
-use super::number::{Countable, Number, NumberKind};
+use super::number::{Countable, Integer, Number, NumberKind, Time};
 use super::occurred_at::{EventTime, OccurredAt};
+use super::unix::MAX_MICROS;
 use super::{decimal, text};
-
-/// The start of the year 10000. A present-day time in a finer unit than expected lands beyond it.
-const MAX_MICROS: i64 = 253_402_300_800_000_000;
 
 /// Reads a JSON value as a timestamp, for `occurred_at` or the `number` of a `sequence`.
 ///
@@ -107,6 +105,8 @@ impl_occurred_at!(JsonTimestamp, &JsonTimestamp => |time: &JsonTimestamp| time.0
 
 #[diagnostic::do_not_recommend]
 impl Number for JsonTimestamp {
+    type Unit = Time;
+
     fn number(&self) -> Option<i64> {
         match self.0 {
             EventTime::Micros(micros) => Some(micros),
@@ -123,6 +123,8 @@ impl Number for JsonTimestamp {
 // microseconds, and every later event that carries seconds would be stale.
 #[diagnostic::do_not_recommend]
 impl Number for Value {
+    type Unit = Integer;
+
     fn number(&self) -> Option<i64> {
         match self {
             Self::String(text) => text.parse().ok(),

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use super::unix::{Timestamp as _, UnixMillis, UnixSeconds};
+use super::unix::{MAX_MICROS, Timestamp as _, UnixMillis, UnixSeconds};
 
 /// The kind of value that was given as a sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +25,10 @@ pub enum NumberKind {
     note = "for timestamps from other crates or `serde_json::Value`, enable the `chrono`, `time`, `jiff` or `json` feature"
 )]
 pub trait Number {
-    /// Returns the number to store, or `None` if there is none that fits `i64`.
+    /// [`Integer`] or [`Time`].
+    type Unit;
+
+    /// Returns the number to store, or `None` if there is none, or if it is out of range.
     fn number(&self) -> Option<i64>;
 
     /// Returns what the value is. This says how to interpret the number, or why there is none.
@@ -33,6 +36,25 @@ pub trait Number {
         NumberKind::Integer
     }
 }
+
+/// The unit of a version or an offset.
+pub enum Integer {}
+
+/// The unit of a timestamp.
+pub enum Time {}
+
+/// The unit of a [`Number`] that no two messages of an entity share.
+#[diagnostic::on_unimplemented(
+    message = "a timestamp as `number` requires `ties`, because two events can have the same time",
+    label = "add `ties = \"skip\"` or `ties = \"run\"` to `sequence`",
+    note = "with `ties = \"skip\"`, the second of two such events is `Stale` and never runs",
+    note = "with `ties = \"run\"`, which requires `key`, both run in the order of their arrival, so the older can overwrite the newer",
+    note = "if the handler is deployed, `\"skip\"` keeps its behaviour, and `\"run\"` needs \"Let ties run\" in `idempotent_runtime::guide::changing`"
+)]
+pub trait NeedsNoTies {}
+
+#[diagnostic::do_not_recommend]
+impl NeedsNoTies for Integer {}
 
 /// A [`Number`] that counts messages, so that the next one is known.
 #[diagnostic::on_unimplemented(
@@ -58,6 +80,8 @@ macro_rules! impl_for_integers {
     ($($ty:ty),*) => {$(
         #[diagnostic::do_not_recommend]
         impl Number for $ty {
+            type Unit = Integer;
+
             fn number(&self) -> Option<i64> {
                 i64::try_from(*self).ok()
             }
@@ -74,8 +98,10 @@ macro_rules! impl_for_timestamp {
     ($ty:ty $(where $($generics:tt)*)?) => {
         #[diagnostic::do_not_recommend]
         impl<$($($generics)*)?> Number for $ty {
+            type Unit = Time;
+
             fn number(&self) -> Option<i64> {
-                Some(self.unix_micros())
+                Some(self.unix_micros()).filter(|&micros| micros < MAX_MICROS)
             }
 
             fn kind(&self) -> NumberKind {
@@ -99,6 +125,8 @@ impl_for_timestamp!(jiff::ZonedDateTime);
 
 #[diagnostic::do_not_recommend]
 impl<T: Number + ?Sized> Number for &T {
+    type Unit = T::Unit;
+
     fn number(&self) -> Option<i64> {
         (**self).number()
     }
@@ -110,6 +138,8 @@ impl<T: Number + ?Sized> Number for &T {
 
 #[diagnostic::do_not_recommend]
 impl<T: Number> Number for Option<T> {
+    type Unit = T::Unit;
+
     fn number(&self) -> Option<i64> {
         self.as_ref()?.number()
     }

@@ -2,6 +2,9 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+/// The start of the year 10000. A present-day time in a finer unit than expected lands beyond it.
+pub(super) const MAX_MICROS: i64 = 253_402_300_800_000_000;
+
 /// A point in time, for the `occurred_at` option.
 ///
 /// Implemented for [`SystemTime`], [`UnixSeconds`] and [`UnixMillis`], and, with the feature named after each crate,

@@ -72,7 +72,7 @@ pub(crate) async fn consume<DB: Database>(_tx: &mut Transaction<'_, DB>, topic: 
     Ok(())
 }
 
-#[idempotent(key = "{id}", sequence(entity = "{sensor}", number = "at"), retention = "36500d")]
+#[idempotent(key = "{id}", sequence(entity = "{sensor}", number = "at", ties = "skip"), retention = "36500d")]
 pub(crate) async fn observe<DB: Database>(
     _tx: &mut Transaction<'_, DB>,
     id: &str,

@@ -19,7 +19,11 @@ async fn pay<DB: Database>(_tx: &mut Transaction<'_, DB>, sender: &str, id: &str
     Ok(cents)
 }
 
-#[idempotent(consumer = "snapshot.update", key = "{id}", sequence(entity = "order-{order}", number = "time"))]
+#[idempotent(
+    consumer = "snapshot.update",
+    key = "{id}",
+    sequence(entity = "order-{order}", number = "time", ties = "skip")
+)]
 async fn update<DB: Database>(
     _tx: &mut Transaction<'_, DB>,
     id: &str,

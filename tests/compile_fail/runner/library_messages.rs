@@ -68,7 +68,7 @@ fn library_text(line: &str) -> Option<Vec<&str>> {
 #[test]
 fn the_compilers_wording_may_change() {
     let snapshot = include_str!("../sequence_number_string.stderr");
-    let output = snapshot.replace("std::string::String", "String").replace("required by a bound", "needed");
+    let output = snapshot.replace("std::string::String", "String").replace("is not implemented", "is missing");
     assert_ne!(output, snapshot);
     assert_eq!(missing(snapshot, &output), [""; 0]);
     assert_eq!(missing(include_str!("../not_send.stderr"), "error: other words"), [""; 0]);

@@ -13,7 +13,7 @@ use sqlx::{Executor as _, Transaction};
 
 use crate::Db;
 use crate::suite::harness::results::labels;
-use crate::suite::harness::{After, World, claim, drop_after, random, record};
+use crate::suite::harness::{After, WEEK, World, claim, drop_after, random, record};
 
 #[derive(Clone, Copy, Debug)]
 enum Act {
@@ -122,8 +122,12 @@ async fn a_stored_value_is_replayed_without_a_fingerprint_too() {
 #[tokio::test]
 async fn a_rejected_message_fails_alone() {
     let world = World::new().await;
-    let claims =
-        [Ok(claim("a")), Ok(claim("b").occurred_at(SystemTime::UNIX_EPOCH)), Claim::new("tests", ""), Ok(claim("c"))];
+    let claims = [
+        Ok(claim("a")),
+        Ok(claim("b").retention(WEEK).occurred_at(SystemTime::UNIX_EPOCH)),
+        Claim::new("tests", ""),
+        Ok(claim("c")),
+    ];
     let results = deliver_batch(&world.pool, claims, async |tx, _| record(tx, "m").await).await.unwrap();
     assert_eq!(labels(&results), ["processed", "Expired", "MissingKey", "processed"]);
     let error = results[1].as_ref().unwrap_err();

@@ -10,7 +10,7 @@ use sqlx::{Connection as _, Executor as _};
 
 use crate::suite::harness::payout::assert_outlived;
 use crate::suite::harness::results::labels;
-use crate::suite::harness::{Tx, World, claim, deliver_to, record};
+use crate::suite::harness::{Tx, WEEK, World, claim, deliver_to, record};
 
 /// Returns a world whose pool has one connection, and counts how often it has to open another.
 async fn counting_reconnections(reconnections: &'static AtomicUsize) -> World {
@@ -28,7 +28,7 @@ async fn after_a_rejected_message_or_a_handlers_error() {
     static RECONNECTIONS: AtomicUsize = AtomicUsize::new(0);
     let world = counting_reconnections(&RECONNECTIONS).await;
     for (claim, expected) in [
-        (claim("m").occurred_at(SystemTime::UNIX_EPOCH), "Expired"),
+        (claim("m").retention(WEEK).occurred_at(SystemTime::UNIX_EPOCH), "Expired"),
         (claim("m").sequence("ledger", 2).consecutive_from(1), "SequenceGap"),
         (claim("m"), "failed"),
     ] {

@@ -14,7 +14,7 @@ use crate::suite::harness::payout::{
 };
 use crate::suite::harness::results::labels;
 use crate::suite::harness::wrappers::WRAPPERS;
-use crate::suite::harness::{Tx, claim, deliver_to, record};
+use crate::suite::harness::{Tx, WEEK, claim, deliver_to, record};
 
 /// Ends the transaction, or on PostgreSQL aborts it.
 async fn spoil(tx: &mut Tx<'_>) -> sqlx::Result<()> {
@@ -50,7 +50,7 @@ async fn the_error_is_a_dead_letter_in_every_wrapper() {
 async fn it_is_a_dead_letter_with_every_option() {
     let world = bank().await;
     for claim in [
-        claim("m").sender("bank").fingerprint(1).occurred_at(SystemTime::now()).wait(Duration::ZERO),
+        claim("m").sender("bank").fingerprint(1).retention(WEEK).occurred_at(SystemTime::now()).wait(Duration::ZERO),
         claim("m").isolation(idempotent_runtime::Isolation::Serializable),
         claim("m").sequence("payouts", 1).consecutive_from(1),
         Claim::in_sequence("tests", "payouts", 1).unwrap(),

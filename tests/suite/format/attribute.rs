@@ -27,8 +27,8 @@ async fn a_handler_and_its_batch_function_fill_their_templates() {
     };
     let rows = Rows::after(&world, Box::pin(deliveries)).await;
     let claims = [
-        "tests.return | {Fixed} | {%7B%3A/%7D}:1 | now | now+7d | random | NULL | NULL",
-        "tests.return | {Fixed} | {9}:2 | now | now+7d | random | NULL | NULL",
+        "tests.return | {Fixed} | {%7B%3A/%7D}:1 | now | now+36500d | random | NULL | NULL",
+        "tests.return | {Fixed} | {9}:2 | now | now+36500d | random | NULL | NULL",
     ];
     assert_eq!(rows.claims, claims);
     let positions = [
@@ -63,7 +63,7 @@ async fn a_method_stores_its_fingerprint_and_its_value() {
     let delivery = async { Till { shop: "a-b" }.ring_up(&world.pool, (7, 100), None).await.map(drop) };
     let fingerprint = "437e5ca9282d9d32959087ca12b304ba5cf0f98cc23f7c1df4950b1b0666bc46";
     let value = r#"[101,"42dbd1a9-2206-8753-94fe-9f68cc90d981"]"#;
-    let expected = format!("tests.ring_up | a%2Db-7 | 7 | now | now+7d | random | {fingerprint} | {value}");
+    let expected = format!("tests.ring_up | a%2Db-7 | 7 | now | now+36500d | random | {fingerprint} | {value}");
     assert_eq!(Rows::after(&world, delivery).await.claims, [expected]);
 }
 
@@ -85,11 +85,11 @@ async fn stringify(
 async fn to_string_keeps_the_quotes_of_json_and_does_not_hide_a_missing_id() {
     let world = World::new().await;
     let present = json!("null");
-    let stored = stringify(&world.pool, [&present, &Value::Null, &json!(1.5)], "null").await.unwrap();
-    assert_eq!(stored, Outcome::Processed(r#""null":null | null | 1.5"#.to_owned()));
+    let stored = stringify(&world.pool, [&present, &json!(true), &json!(1.5)], "null").await.unwrap();
+    assert_eq!(stored, Outcome::Processed(r#""null":null | true | 1.5"#.to_owned()));
 
     for missing in [json!(null), json!(""), json!(" ")] {
-        for values in [[&missing, &present, &present], [&present, &present, &missing]] {
+        for values in [[&missing, &present, &present], [&present, &missing, &present], [&present, &present, &missing]] {
             let error = stringify(&world.pool, values, "a").await.unwrap_err();
             assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{values:?}: {error}");
         }

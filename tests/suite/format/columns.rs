@@ -6,7 +6,7 @@ use idempotent_runtime::{Claim, Ties, UnixMillis, UnixSeconds};
 
 use super::rows::{Rows, backdate, clear};
 use crate::suite::harness::paths::Path;
-use crate::suite::harness::{World, claim};
+use crate::suite::harness::{WEEK, World, claim};
 
 const TWO_HOURS: Duration = Duration::from_hours(2);
 /// 2100-01-02 03:04:05.678
@@ -16,6 +16,11 @@ const OLD: &str = "2001-01-01 00:00:00.000";
 /// The fingerprint of the value 100.
 const FINGERPRINT: &str = "d5312ed165126e55649ecb23ae1d48887544976efea46a48eb5d85a6eeb4d306";
 
+/// Returns what the `fingerprint` column shows for a claim from [`Path::fingerprinted`].
+fn fingerprint(path: Path) -> &'static str {
+    if path.takes_fingerprints() { FINGERPRINT } else { "NULL" }
+}
+
 fn keyless(entity: &str, number: i64) -> Claim {
     Claim::in_sequence("tests", entity, number).unwrap()
 }
@@ -24,23 +29,23 @@ fn keyless(entity: &str, number: i64) -> Claim {
 async fn a_first_delivery_writes_its_claim() {
     let world = World::new().await;
     let an_hour_ago = SystemTime::now() - Duration::from_hours(1);
-    // Out of order, because the rows are sorted before they are inserted.
-    let messages = [
-        claim("d").retention(Duration::MAX).occurred_at(UnixSeconds(i64::MAX)),
-        claim("a"),
-        claim("c").retention(Duration::from_millis(60_111)).occurred_at(FUTURE),
-        claim("b'B ").sender("E\\u").retention(TWO_HOURS).occurred_at(an_hour_ago).fingerprint(100),
-        claim("e").occurred_at(FUTURE).occurred_at(None::<UnixMillis>),
-        claim("a").retention(TWO_HOURS).fingerprint(100),
-    ];
     for path in Path::ALL {
+        // Out of order, because the rows are sorted before they are inserted.
+        let messages = [
+            claim("d").retention(Duration::MAX).occurred_at(UnixSeconds(i64::MAX)),
+            claim("a"),
+            claim("c").retention(Duration::from_millis(60_111)).occurred_at(FUTURE),
+            path.fingerprinted(claim("b'B ").sender("E\\u").retention(TWO_HOURS).occurred_at(an_hour_ago)),
+            claim("e").retention(WEEK).occurred_at(FUTURE).occurred_at(None::<UnixMillis>),
+            path.fingerprinted(claim("a").retention(TWO_HOURS)),
+        ];
         let rows = Rows::after(&world, path.deliver_all(&world.pool, &messages)).await;
         let expected = [
-            format!("tests |  | a | now | now+7d | random | NULL | {}", path.value("1")),
+            format!("tests |  | a | now | now+36500d | random | NULL | {}", path.value("1")),
             format!("tests |  | c | now | 2100-01-02 03:05:05.789 | random | NULL | {}", path.value("2")),
             format!("tests |  | d | now | 9099-12-08 00:00:00.000 | random | NULL | {}", path.value("0")),
             format!("tests |  | e | now | now+7d | random | NULL | {}", path.value("4")),
-            format!("tests | E\\u | b'B%20 | now | now+2h | random | {FINGERPRINT} | {}", path.value("3")),
+            format!("tests | E\\u | b'B%20 | now | now+2h | random | {} | {}", fingerprint(path), path.value("3")),
         ];
         assert_eq!(rows.claims, expected, "{path:?}");
         assert_eq!(rows.positions, [""; 0], "{path:?}");
@@ -58,7 +63,7 @@ async fn a_first_delivery_writes_its_position() {
         keyless("min", i64::MIN),
         keyless("max", i64::MAX),
         keyless("consecutive", 0).consecutive_from(0),
-        claim("a").sender("E\\u").sequence("b'B ", FUTURE),
+        claim("a").sender("E\\u").sequence("b'B ", FUTURE).ties(Ties::Skip),
     ];
     for path in Path::ALL {
         let rows = Rows::after(&world, path.deliver_all(&world.pool, &messages)).await;
@@ -70,7 +75,7 @@ async fn a_first_delivery_writes_its_position() {
             "tests | E\\u | b'B%20 | 4102542245678000 | now | random",
         ];
         assert_eq!(rows.positions, expected, "{path:?}");
-        let expected = format!("tests | E\\u | a | now | now+7d | random | NULL | {}", path.value("6"));
+        let expected = format!("tests | E\\u | a | now | now+36500d | random | NULL | {}", path.value("6"));
         assert_eq!(rows.claims, [expected], "{path:?}");
         clear(&world).await;
     }
@@ -80,16 +85,16 @@ async fn a_first_delivery_writes_its_position() {
 async fn a_later_delivery_leaves_a_claim_unchanged() {
     let world = World::new().await;
     let first = [claim("a"), claim("b").fingerprint(100), claim("c").fingerprint(100), keyless("order", 5)];
-    let later = [
-        claim("c"),
-        claim("a").fingerprint(100).retention(TWO_HOURS).occurred_at(FUTURE),
-        claim("b").fingerprint(100),
-        claim("stale").sequence("order", 4),
-        // The claim belongs to the message that runs, which also makes a shared transaction commit.
-        claim("d").sequence("order", 4),
-        claim("d").sequence("order", 6).fingerprint(100).retention(TWO_HOURS),
-    ];
     for path in Path::ALL {
+        let later = [
+            claim("c"),
+            path.fingerprinted(claim("a").retention(TWO_HOURS).occurred_at(FUTURE)),
+            path.fingerprinted(claim("b")),
+            claim("stale").sequence("order", 4),
+            // The claim belongs to the message that runs, which also makes a shared transaction commit.
+            claim("d").sequence("order", 4),
+            path.fingerprinted(claim("d").sequence("order", 6).retention(TWO_HOURS)),
+        ];
         Path::ReplayBatch.deliver_all(&world.pool, &first).await.unwrap();
         backdate(&world).await;
         let rows = Rows::after(&world, path.deliver_all(&world.pool, &later)).await;
@@ -97,7 +102,7 @@ async fn a_later_delivery_leaves_a_claim_unchanged() {
             format!("tests |  | a | {OLD} | {OLD} | 7 | NULL | 0"),
             format!("tests |  | b | {OLD} | {OLD} | 7 | {FINGERPRINT} | 1"),
             format!("tests |  | c | {OLD} | {OLD} | 7 | {FINGERPRINT} | 2"),
-            format!("tests |  | d | now | now+2h | random | {FINGERPRINT} | {}", path.value("5")),
+            format!("tests |  | d | now | now+2h | random | {} | {}", fingerprint(path), path.value("5")),
         ];
         assert_eq!(rows.claims, expected, "{path:?}");
         clear(&world).await;
@@ -144,7 +149,7 @@ async fn the_longest_names_are_stored_whole() {
     let messages = [message.clone(), message];
     for path in [Path::Single, Path::Each] {
         let rows = Rows::after(&world, path.deliver_all(&world.pool, &messages)).await;
-        assert_eq!(rows.claims, [format!("{consumer} | {sender} | {key} | now | now+7d | random | NULL | NULL")]);
+        assert_eq!(rows.claims, [format!("{consumer} | {sender} | {key} | now | now+36500d | random | NULL | NULL")]);
         assert_eq!(rows.positions, [format!("{consumer} | {sender} | {entity} | 1 | now | random")]);
         clear(&world).await;
     }

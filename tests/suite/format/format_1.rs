@@ -1,6 +1,6 @@
 //! Rows from storage format 1 get the token -1, which says that a timestamp in `number` counts nanoseconds.
 
-use idempotent_runtime::{Claim, UnixMillis, migrate};
+use idempotent_runtime::{Claim, Ties, UnixMillis, migrate};
 
 use super::rows::{DATABASE, Rows, backdate, clear};
 use crate::KEY;
@@ -38,7 +38,7 @@ async fn an_upgrade_keeps_and_marks_the_old_rows() {
     migrate(&world.pool).await.unwrap();
     let rows = Rows::after(&world, Path::Replay.deliver_all(&world.pool, &[claim("b").sequence("new", 1)])).await;
     let claims = [
-        "tests |  | b | now | now+7d | random | NULL | 0",
+        "tests |  | b | now | now+36500d | random | NULL | 0",
         "tests | eu | a | 1970-01-01 00:00:00.000 | 2100-01-02 03:04:05.678 | -1 | NULL | NULL",
     ];
     assert_eq!(rows.claims, claims);
@@ -53,13 +53,13 @@ async fn only_a_timestamp_is_compared_with_nanoseconds() -> sqlx::Result<()> {
     let first = entities.map(|entity| Claim::in_sequence("tests", entity, 5_000_000_000_i64).unwrap());
     let later = [
         Claim::in_sequence("tests", "equal-integer", 5_000_000_000_i64)?,
-        Claim::in_sequence("tests", "equal-time", UnixMillis(5_000))?,
+        Claim::in_sequence("tests", "equal-time", UnixMillis(5_000))?.ties(Ties::Skip),
         Claim::in_sequence("tests", "higher-integer", 5_000_000_001_i64)?,
-        Claim::in_sequence("tests", "higher-time", UnixMillis(5_001))?,
+        Claim::in_sequence("tests", "higher-time", UnixMillis(5_001))?.ties(Ties::Skip),
     ];
     let stale = [
-        Claim::in_sequence("tests", "higher-time", UnixMillis(4_999))?,
-        Claim::in_sequence("tests", "higher-time", UnixMillis(5_000))?,
+        Claim::in_sequence("tests", "higher-time", UnixMillis(4_999))?.ties(Ties::Skip),
+        Claim::in_sequence("tests", "higher-time", UnixMillis(5_000))?.ties(Ties::Skip),
     ];
     // The first compares in SQL, and the second in memory.
     for path in [Path::Single, Path::Each] {

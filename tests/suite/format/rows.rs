@@ -20,7 +20,7 @@ type Period = RangeInclusive<i64>;
 pub(super) struct Rows {
     /// `consumer | sender | key | processed_at | expires_at | token | fingerprint | value`
     pub(super) claims: Vec<String>,
-    /// `consumer | sender | entity | number | updated_at | token`
+    /// `consumer | sender | entity | number | updated_at | token`, without the handlers' names
     pub(super) positions: Vec<String>,
 }
 
@@ -70,7 +70,7 @@ async fn claims(world: &World, period: &Period) -> Vec<String> {
 async fn positions(world: &World, period: &Period) -> Vec<String> {
     let columns = format!("consumer, sender, entity, number, {}, token", time_as_text("updated_at"));
     let mut lines = Vec::new();
-    for row in fetch(world, &format!("SELECT {columns} FROM processed_messages_positions")).await {
+    for row in fetch(world, &format!("SELECT {columns} FROM processed_messages_positions WHERE consumer <> ''")).await {
         let number: i64 = row.get(3);
         let cells = [show_primary_key(&row), number.to_string(), show_time(row.get(4), period), show_token(row.get(5))];
         lines.push(cells.join(" | "));
@@ -113,7 +113,7 @@ fn show_primary_key(row: &<Db as sqlx::Database>::Row) -> String {
 
 fn show_time(text: &str, period: &Period) -> String {
     let time = parse_time(text);
-    let names = [("now", 0), ("now+2h", 7_200_000), ("now+7d", 604_800_000)];
+    let names = [("now", 0), ("now+2h", 7_200_000), ("now+7d", 604_800_000), ("now+36500d", 3_153_600_000_000)];
     let found = names.into_iter().find(|(_, offset)| period.contains(&(time - offset)));
     found.map_or(text, |(name, _)| name).to_owned()
 }

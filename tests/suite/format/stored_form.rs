@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use idempotent_runtime::{Claim, Error, KeyPart, Outcome, Template, Ties, deliver, idempotent};
 use sqlx::{AssertSqlSafe, Transaction};
 
-use crate::suite::harness::{World, claim, random};
+use crate::suite::harness::{WEEK, World, claim, random};
 use crate::{Db, KEY};
 
 const OK: sqlx::Result<()> = Ok(());
@@ -98,8 +98,7 @@ async fn the_stored_forms_find_exactly_the_rows_of_a_message() -> sqlx::Result<(
         let positions = delete(&world, "processed_messages_positions", "entity", [consumer, sender, entity]).await;
         assert_eq!((claims, positions), (1, 1), "{consumer}: {claim:?}");
     }
-    let positions = world.number("SELECT count(*) FROM processed_messages_positions").await;
-    assert_eq!((world.claims().await, positions), (0, 0));
+    assert_eq!((world.claims().await, world.positions().await), (0, 0));
     Ok(())
 }
 
@@ -132,7 +131,7 @@ async fn an_invalid_claim_gives_the_error_of_its_delivery() {
         valid().sender(("eu", "")),
         valid().sequence("", 3),
         valid().sequence("order", u64::MAX),
-        valid().occurred_at(serde_json::json!("soon")),
+        valid().retention(WEEK).occurred_at(serde_json::json!("soon")),
         valid().consecutive_from(4),
         valid().consecutive_from(1).ties(Ties::Run),
         Claim::in_sequence("tests", "order", 3).unwrap().ties(Ties::Run),

@@ -181,10 +181,10 @@ fn the_catalog_shows_what_identifies_messages() {
     let rows = rows.lines().filter(|row| row.starts_with("| consumer |") || row.contains("| catalog."));
     let expected = [
         "| consumer | sender | key | sequence | fingerprint | retention | other options |",
-        "| catalog.batch |  | {id} | {id} |  | 7d | number = \"id\", ties = \"run\", isolation = \"serializable\", \
+        "| catalog.batch |  | {id} | {id} |  | kept | number = \"id\", ties = \"run\", isolation = \"serializable\", \
          wait = \"2s\", batch(name = \"remind_all\", over = \"id\") |",
-        "| catalog.join |  | {id} |  |  | 7d | join |",
-        "| catalog.note |  | {id} |  |  | 7d | each = \"id in ids\" |",
+        "| catalog.join |  | {id} |  |  | kept | join |",
+        "| catalog.note |  | {id} |  |  | kept | each = \"id in ids\" |",
         "| catalog.update | shop | {order.id}/{order.version} | {order.id} | {order.version}/{order.status} | 30d | \
          occurred_at = \"order.changed\", number = \"order.version\", replay |",
     ];

@@ -176,7 +176,8 @@ async fn neighbours_change_no_result_and_are_left_untouched() {
         assert_results_of_every_call(&world).await;
         assert_eq!(stored_rows(&world).await, expected);
         for (table, columns) in OTHER_COLUMNS {
-            let untouched = format!("SELECT count(*) FROM {table} WHERE {}", columns.replace(',', " AND"));
+            let untouched =
+                format!("SELECT count(*) FROM {table} WHERE consumer <> '' AND {}", columns.replace(',', " AND"));
             assert_eq!(usize::try_from(world.number(&untouched).await), Ok(neighbours().len()), "{table}");
         }
     }

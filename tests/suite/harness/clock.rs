@@ -1,4 +1,4 @@
-//! Reads the database's clock and the expiry of a claim, in milliseconds since 1970.
+//! Reads the database's clock and the expiry of a claim, in milliseconds since 1970, and ages claims.
 
 use sqlx::Database as _;
 
@@ -23,6 +23,15 @@ pub(crate) async fn assert_is_kept_for(world: &World, key: &str, start: i64, ret
     let counted_from = expiry(world, key).await - retention;
     let call = start..=now(world).await;
     assert!(call.contains(&counted_from), "{key}: {counted_from} is not in {call:?}");
+}
+
+/// Moves every claim's expiry back, as if that many days had passed.
+pub(crate) async fn age_claims(world: &World, days: u32) {
+    let earlier = match Db::NAME {
+        "SQLite" => format!("strftime('%Y-%m-%d %H:%M:%f', expires_at, '-{days} days')"),
+        _ => format!("expires_at - INTERVAL '{days}' DAY"),
+    };
+    world.run(&format!("UPDATE processed_messages SET expires_at = {earlier}")).await;
 }
 
 fn in_millis(time: &str) -> String {

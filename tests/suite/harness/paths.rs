@@ -1,7 +1,8 @@
 //! The ways to deliver a message, which apply its options and write its rows with different code and statements.
 
 use idempotent_runtime::{
-    Claim, Outcome, deliver, deliver_batch, deliver_each, join, join_each, join_replay, replay, replay_batch,
+    Claim, Disposition, Outcome, deliver, deliver_batch, deliver_each, join, join_each, join_replay, replay,
+    replay_batch,
 };
 use sqlx::Pool;
 
@@ -36,6 +37,16 @@ impl Path {
         Self::Batch,
         Self::ReplayBatch,
     ];
+
+    /// Returns whether the path accepts a claim with a fingerprint.
+    pub(crate) fn takes_fingerprints(self) -> bool {
+        !matches!(self, Self::Each | Self::JoinEach)
+    }
+
+    /// Gives the claim a fingerprint of the value 100, if the path accepts one.
+    pub(crate) fn fingerprinted(self, claim: Claim) -> Claim {
+        if self.takes_fingerprints() { claim.fingerprint(100) } else { claim }
+    }
 
     /// Returns what the `value` column shows after a handler has returned `json`.
     pub(crate) fn value(self, json: &str) -> &str {
@@ -120,6 +131,18 @@ impl Path {
         }
         Ok(results.into_iter().map(without_value).collect())
     }
+}
+
+/// Asserts that a claim is refused before its handler runs, with an error that is retried and contains `text`.
+pub(crate) async fn assert_is_misuse(world: &World, paths: &[Path], claim: &Claim, text: &str) {
+    let body = async |_: &mut Tx<'_>, _| panic!("the handler ran");
+    for path in paths {
+        let results = Box::pin(path.results(&world.pool, std::slice::from_ref(claim), body)).await;
+        let error = results.and_then(|mut results| results.remove(0)).unwrap_err();
+        assert!(error.to_string().contains(text), "{path:?}: {error}");
+        assert_eq!(Disposition::of(&error), Disposition::Retry, "{path:?}");
+    }
+    assert_eq!(world.claims().await, 0);
 }
 
 async fn do_nothing(_: &mut Tx<'_>, _: usize) -> sqlx::Result<()> {

@@ -11,6 +11,9 @@ use crate::suite::harness::{World, claim, deliver_to, record, tables};
 
 const TABLES: [&str; 2] = [CLAIMS, POSITIONS];
 
+/// The records of the handlers' names would not fit a narrower column.
+const FORGET_NAMES: &str = "DELETE FROM processed_messages_positions";
+
 #[tokio::test]
 async fn an_engine_without_transactions_is_reported() {
     let world = World::new().await;
@@ -41,6 +44,7 @@ async fn each_column_of_a_key_is_reported_and_repaired_to_its_full_length() {
     let world = World::new().await;
     for (table, reported) in [(tables::CLAIMS, CLAIMS), (tables::POSITIONS, POSITIONS)] {
         for (column, length) in table.key.into_iter().zip([128, 128, 255]) {
+            world.run(FORGET_NAMES).await;
             let change = format!("ALTER TABLE {reported} MODIFY `{column}` varchar(9) CHARACTER SET ascii NOT NULL");
             assert_reported_and_repaired(&world, &change, reported, NOT_BYTEWISE).await;
             let repaired = format!(
@@ -60,6 +64,7 @@ async fn a_numeric_column_is_reported_only_if_it_is_part_of_the_key() {
     for (table, reported, other) in [(tables::CLAIMS, CLAIMS, "entity"), (tables::POSITIONS, POSITIONS, "key")] {
         assert_no_defect(&world, &format!("ALTER TABLE {reported} ADD `{other}` bigint")).await;
         for column in table.key {
+            world.run(FORGET_NAMES).await;
             let change = format!("ALTER TABLE {reported} MODIFY `{column}` bigint NOT NULL");
             assert_reported_and_repaired(&world, &change, reported, NOT_BYTEWISE).await;
         }

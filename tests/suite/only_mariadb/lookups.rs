@@ -99,7 +99,7 @@ async fn lookups_do_not_scan_a_large_table() {
         SELECT 'tests', '', concat(a.n, b.n, c.n, d.n, e.n), 7, now(), 0
         FROM digits AS a, digits AS b, digits AS c, digits AS d, digits AS e ORDER BY 3;
         INSERT INTO processed_messages (consumer, sender, `key`, processed_at, expires_at, token)
-        SELECT consumer, sender, entity, now(), now(), 0 FROM processed_messages_positions";
+        SELECT consumer, sender, entity, now(), now(), 0 FROM processed_messages_positions WHERE consumer = 'tests'";
     let world = World::with(PoolOptions::new().max_connections(1)).await;
     world.run(FILL).await;
     assert_eq!(world.claims().await, 100_000);

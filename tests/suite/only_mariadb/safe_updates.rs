@@ -51,7 +51,7 @@ async fn gaps_leave_no_claims_and_no_positions() {
     let results = deliver_batch(&world.pool, claims, async |tx, _| record(tx, "m").await).await.unwrap();
     assert_eq!(labels(&results), ["processed", "SequenceGap", "SequenceGap"]);
     assert_eq!(world.claims().await, 1);
-    assert_eq!(world.number("SELECT count(*) FROM processed_messages_positions").await, 1);
+    assert_eq!(world.positions().await, 1);
 }
 
 /// These update a value, write the sync row, and delete expired claims.

@@ -10,7 +10,7 @@ async fn a_duplicate_is_acknowledged() {
     let world = world_with_claims("").await;
     world.run("ALTER TABLE processed_messages ALTER key TYPE char(64)").await;
     for path in Path::ALL {
-        let message = claim(&format!("{path:?}")).fingerprint("content");
+        let message = path.fingerprinted(claim(&format!("{path:?}")));
         assert_eq!(path.deliver(&world, &message).await, "processed", "{path:?}");
         assert_eq!(path.deliver(&world, &message).await, "duplicate", "{path:?}");
     }

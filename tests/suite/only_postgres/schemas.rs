@@ -1,12 +1,12 @@
 //! What `migrate` and `migrate_in` refuse or report about PostgreSQL's schemas.
 
 use idempotent_runtime::{migrate, migrate_in};
-use servers::{FrozenClock, Proxy, log};
+use servers::{Proxy, log};
 use sqlx::PgPool;
 use sqlx::postgres::PgConnectOptions;
 
 use crate::suite::harness::World;
-use crate::suite::harness::renamed_handlers::{KEYED, KEYLESS, OLD, store, suspects};
+use crate::suite::harness::renamed_handlers::{KEYED, OLD, earlier_version, printed_names};
 use crate::suite::harness::tables::{CLAIMS, POSITIONS, assert_refused};
 
 const SHARED: &str = r#"using the tables in schema "public", although the current schema is "tenant""#;
@@ -162,9 +162,27 @@ async fn a_failed_search_for_hidden_tables_is_only_reported() {
 
 #[tokio::test]
 async fn migrate_in_looks_for_renamed_handlers_in_its_own_schema() {
+    let world = World::new().await;
+    earlier_version(&world, &[KEYED], &[OLD]).await;
+    migrate_in(&world.pool, "tenant").await.unwrap();
+    let records = format!("SELECT count(*) FROM tenant.processed_messages_positions WHERE entity = '{KEYED}'");
+    assert_eq!(world.number(&records).await, 1);
+    assert_eq!(printed_names(migrate_in(&world.pool, "public").await), [OLD, KEYED]);
+}
+
+#[tokio::test]
+async fn no_second_set_of_tables_is_created_while_the_path_follows_the_login() {
     let world = world().await;
-    store(&world, &[OLD], &[]).await;
-    let _clock = FrozenClock::start();
-    assert_eq!(suspects(migrate_in(&world.pool, "tenant")).await, [""; 0]);
-    assert_eq!(suspects(migrate_in(&world.pool, "public")).await, [KEYED, KEYLESS]);
+    for path in [r#""$user",tenant"#, "$user,tenant", "tenant,$USER", r#"tenant, "$user" ,pg_temp"#] {
+        let refused = migrate(&pool_with(&world, "search_path", path)).await;
+        assert_refused(refused, r#"migrate_in(&pool, "tenant")"#, r#"are in ["public"]"#);
+        assert_eq!(tables_in(&world, "tenant").await, 0, "{path}");
+    }
+
+    let new_service = pool_with(&world, "search_path", r#""$user",tenant"#);
+    migrate_in(&new_service, "tenant").await.unwrap();
+    migrate(&new_service).await.unwrap();
+
+    world.run(r#"CREATE SCHEMA "a$user""#).await;
+    assert!(hidden_by(&world, "a$user").await.is_some());
 }

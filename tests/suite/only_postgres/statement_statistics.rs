@@ -6,7 +6,7 @@ use idempotent_runtime::{Claim, deliver, deliver_batch, join, join_replay, migra
 use servers::Server;
 use sqlx::{Executor as _, PgPool};
 
-use crate::suite::harness::Tx;
+use crate::suite::harness::{Tx, WEEK};
 
 const OK: sqlx::Result<()> = Ok(());
 
@@ -18,7 +18,7 @@ async fn join_twice(tx: &mut Tx<'_>, id: i64) -> sqlx::Result<()> {
 /// Delivers messages of every kind, each as a new one and as a duplicate.
 async fn send_traffic(pool: &PgPool, round: i64) -> sqlx::Result<()> {
     for _ in 0..2 {
-        let claim = Claim::new("single", round)?.sequence(round, 1).occurred_at(SystemTime::now());
+        let claim = Claim::new("single", round)?.sequence(round, 1).retention(WEEK).occurred_at(SystemTime::now());
         replay(pool, &claim, async |_| sqlx::Result::<_>::Ok(round)).await?;
         deliver(pool, &Claim::new("outer", round)?, async |tx| join_twice(tx, round).await).await?;
 

@@ -12,7 +12,7 @@ use tokio::time::{advance, sleep};
 
 use crate::Db;
 use crate::suite::harness::World;
-use crate::suite::harness::renamed_handlers::{KEYED, OLD, store, suspects};
+use crate::suite::harness::renamed_handlers::{KEYED, OLD, earlier_version};
 use crate::suite::harness::stepping::{run_until, step};
 use crate::suite::harness::tables::POSITIONS;
 
@@ -82,16 +82,18 @@ async fn a_migration_fails_an_hour_after_it_was_last_seen_running() {
 }
 
 #[tokio::test]
-async fn without_the_positions_only_a_handler_with_a_key_is_taken_for_renamed() {
+async fn a_start_that_cannot_read_the_names_warns_and_records_none() {
     let world = World::new().await;
-    store(&world, &[OLD], &[]).await;
+    earlier_version(&world, &[KEYED], &[OLD]).await;
     let proxy = Proxy::start(world.database.direct_url()).await;
     let pool = Pool::<Db>::connect(proxy.url()).await.unwrap();
     proxy.cut(Cut::Silent("FROM processed_messages_positions"));
 
-    let _clock = FrozenClock::start();
+    let clock = FrozenClock::start();
     let mut migration = pin!(migrate(&pool));
     assert!(run_until(migration.as_mut(), || !proxy.is_waiting()).await.is_none());
-    let two_seconds_later = async { step(migration, 2, "WARN").await.expect("the sample should time out") };
-    assert_eq!(suspects(two_seconds_later).await, [KEYED]);
+    step(migration, 6, "never logged").await.expect("the read should time out").unwrap();
+    assert!(log::has_line(&["WARN", "cannot read the handlers' names"]), "{}", log::text());
+    drop(clock);
+    migrate(&world.pool).await.unwrap_err();
 }

@@ -8,7 +8,7 @@ use sqlx::pool::PoolOptions;
 use tokio::time::{advance, pause, resume, sleep, timeout};
 
 use crate::Db;
-use crate::suite::harness::{World, claim};
+use crate::suite::harness::{WEEK, World, claim};
 
 /// Drops the first request that contains `text`, lets a minute pass, and expects the timeout.
 async fn assert_times_out<T>(text: &'static str, call: impl AsyncFnOnce(&sqlx::Pool<Db>) -> sqlx::Result<T>) {
@@ -37,7 +37,7 @@ async fn assert_times_out<T>(text: &'static str, call: impl AsyncFnOnce(&sqlx::P
 #[tokio::test]
 async fn claiming_a_batch_times_out() {
     for text in ["idempotent_claim", "INTO processed_messages ", "processed_messages_positions", "DELETE"] {
-        let message = |key| (claim(key).sequence("entity", 1).occurred_at(SystemTime::now()), ());
+        let message = |key| (claim(key).sequence("entity", 1).retention(WEEK).occurred_at(SystemTime::now()), ());
         let messages = vec![message("new"), message("stale")];
         assert_times_out(text, async |pool| deliver_each(pool, messages, async |_, _| Ok(())).await).await;
     }

@@ -10,7 +10,7 @@ use tokio::runtime::Builder;
 
 use crate::Db;
 use crate::suite::harness::results::labels;
-use crate::suite::harness::{World, claim, record};
+use crate::suite::harness::{WEEK, World, claim, record};
 
 const OK: sqlx::Result<()> = Ok(());
 
@@ -51,7 +51,7 @@ async fn after_a_skipped_or_rejected_message() {
         ("stale", version("older", 4)),
         ("replayed", version("first", 5)),
         ("FingerprintMismatch", claim("first").fingerprint(2)),
-        ("Expired", version("expired", 6).occurred_at(SystemTime::UNIX_EPOCH)),
+        ("Expired", version("expired", 6).retention(WEEK).occurred_at(SystemTime::UNIX_EPOCH)),
         ("SequenceGap", version("early", 9).consecutive_from(1)),
         ("processed", version("next", 6)),
     ] {
@@ -81,13 +81,14 @@ async fn after_many_stale_messages_or_a_read() {
     let world = World::new().await;
     deliver(&world.pool, &version("first", 5), async |_| OK).await.unwrap();
     let stale = || [version("a", 1), version("b", 2)].map(|claim| claim.wait(Duration::ZERO));
+    let without_fingerprint = |(key, number)| (claim(key).sequence("entity", number).wait(Duration::ZERO), ());
 
     let batch =
         async |pool: &Pool<Db>| labels(&deliver_batch(pool, stale().map(Ok), async |_, _| OK).await.unwrap()).join(" ");
     assert_holds_no_lock(&world, "stale stale", batch).await;
 
     let each = async |pool: &Pool<Db>| {
-        let messages = stale().map(|claim| (claim, ())).into();
+        let messages = [("a", 1), ("b", 2)].map(without_fingerprint).into();
         format!("{:?}", deliver_each(pool, messages, async |_, _| OK).await.unwrap().outcomes)
     };
     assert_holds_no_lock(&world, "[Stale, Stale]", each).await;

@@ -9,7 +9,7 @@ use sqlx::pool::PoolOptions;
 use tokio::time::sleep;
 
 use crate::Db;
-use crate::suite::harness::{World, claim};
+use crate::suite::harness::{WEEK, World, claim};
 
 const OK: sqlx::Result<()> = Ok(());
 
@@ -58,7 +58,8 @@ async fn each_kind_of_delivery_keeps_its_round_trips() {
         ("fingerprint", count_single(&world, |_| claim("fingerprint").fingerprint(1)).await),
         (
             "occurred_at",
-            count_single(&world, |round| claim("dated").sender(round).occurred_at(SystemTime::now())).await,
+            count_single(&world, |round| claim("dated").sender(round).retention(WEEK).occurred_at(SystemTime::now()))
+                .await,
         ),
         ("sequence", count_single(&world, |round| offset("a", round)).await),
         ("stale", count_single(&world, |_| offset("a", 0)).await),
@@ -94,7 +95,7 @@ async fn isolation_and_wait_add_none() {
 #[tokio::test]
 async fn occurred_at_adds_one_to_several_messages_only_on_mysql() {
     let world = World::new().await;
-    let dated = |round, index| claim("dated").sender((round, index)).occurred_at(SystemTime::now());
+    let dated = |round, index| claim("dated").sender((round, index)).retention(WEEK).occurred_at(SystemTime::now());
     let plain = |round, index| claim("plain").sender((round, index));
     let added = count_each(&world, 10, dated).await - count_each(&world, 10, plain).await;
     assert_eq!(added, usize::from(<Db as sqlx::Database>::NAME == "MySQL"));

@@ -5,6 +5,7 @@ use sqlx::Transaction;
 use tokio::task::JoinSet;
 
 use crate::Db;
+use crate::suite::harness::paths::{Path, assert_is_misuse};
 use crate::suite::harness::{World, beginning_with, claim, record, settings};
 
 const FRESH: Outcome<()> = Outcome::Processed(());
@@ -160,18 +161,16 @@ async fn an_error_names_its_item_without_the_attribute_too() {
 }
 
 #[tokio::test]
-async fn a_repeated_key_is_a_duplicate_whatever_its_fingerprint() {
-    let world = World::new().await;
-    let messages = messages([claim("m").fingerprint(1), claim("m").fingerprint(2)]);
-    let batch = deliver_each(&world.pool, messages, async |tx, _| record(tx, "m").await).await.unwrap();
-    assert_eq!(batch.outcomes, [FRESH, Outcome::Duplicate]);
-}
-
-#[tokio::test]
 async fn a_stale_item_leaves_no_claim_beside_one_without_a_sequence() {
     let world = World::new().await;
     let send = async |messages| deliver_each(&world.pool, messages, async |tx, _| record(tx, "m").await).await;
     send(messages([claim("newer").sequence("order", 2)])).await.unwrap();
     let batch = send(messages([claim("older").sequence("order", 1), claim("plain")])).await.unwrap();
     assert_eq!((batch.outcomes, world.claims().await), (vec![Outcome::Stale, FRESH], 2));
+}
+
+#[tokio::test]
+async fn a_fingerprint_is_refused_because_it_would_not_be_compared() {
+    let world = World::new().await;
+    assert_is_misuse(&world, &[Path::Each, Path::JoinEach], &claim("m").fingerprint(500), "`fingerprint`").await;
 }

@@ -242,16 +242,10 @@ async fn a_handler_without_the_option_stores_no_fingerprint() {
 }
 
 #[tokio::test]
-async fn only_each_ignores_a_stored_fingerprint() {
+async fn every_path_that_takes_a_fingerprint_compares_it() {
     let world = World::new().await;
-    for (path, with_other_content) in [
-        (Path::Single, "FingerprintMismatch"),
-        (Path::Join, "FingerprintMismatch"),
-        (Path::Each, "duplicate"),
-        (Path::JoinEach, "duplicate"),
-        (Path::Batch, "FingerprintMismatch"),
-    ] {
-        for (content, expected) in [(1, "processed"), (2, with_other_content), (1, "duplicate")] {
+    for path in [Path::Single, Path::Join, Path::Batch] {
+        for (content, expected) in [(1, "processed"), (2, "FingerprintMismatch"), (1, "duplicate")] {
             let claim = claim(&format!("{path:?}")).fingerprint(content);
             assert_eq!(path.deliver(&world, &claim).await, expected, "{path:?} {content}");
         }

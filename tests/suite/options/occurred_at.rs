@@ -3,16 +3,17 @@
 use std::time::{Duration, SystemTime};
 
 use idempotent_runtime::{
-    Claim, Disposition, Error, Outcome, Timestamp, UnixMillis, UnixSeconds, deliver, deliver_each, idempotent, purge,
+    Claim, Disposition, Error, Outcome, Ties, Timestamp, UnixMillis, UnixSeconds, deliver, deliver_each, idempotent,
+    purge,
 };
 use servers::log;
 use sqlx::Transaction;
 
 use crate::Db;
 use crate::suite::harness::clock::now;
-use crate::suite::harness::paths::PATHS;
+use crate::suite::harness::paths::{PATHS, Path, assert_is_misuse};
 use crate::suite::harness::results::labels;
-use crate::suite::harness::{World, claim, record};
+use crate::suite::harness::{WEEK, World, claim, record};
 
 const HOUR: Duration = Duration::from_hours(1);
 
@@ -101,7 +102,7 @@ async fn every_kind_of_timestamp_means_the_same() {
     }
     // The extremes of the range.
     for (time, expected) in [(i64::MIN, "Expired"), (i64::MAX, "processed")] {
-        let claim = Claim::new("tests", time).unwrap().occurred_at(UnixSeconds(time));
+        let claim = Claim::new("tests", time).unwrap().retention(WEEK).occurred_at(UnixSeconds(time));
         assert_eq!(labels(&[deliver(&world.pool, &claim, async |tx| record(tx, "m").await).await]), [expected]);
     }
 }
@@ -126,20 +127,24 @@ async fn retention_counts_from_a_future_occurred_at() {
 async fn a_timestamp_in_the_wrong_unit_does_not_move_the_position() {
     let world = World::new().await;
     let now = SystemTime::now().unix_micros() / 1_000_000;
-    let keyed: fn(UnixSeconds) -> Claim = |time| Claim::new("tests", time.0).unwrap().sequence("keyed", time);
-    let keyless: fn(UnixSeconds) -> Claim = |time| Claim::in_sequence("tests", "keyless", time).unwrap();
+    let keyed: fn(UnixSeconds) -> _ = |time| Ok(Claim::new("tests", time.0)?.sequence("keyed", time));
+    let keyless: fn(UnixSeconds) -> _ = |time| Claim::in_sequence("tests", "keyless", time);
     for claim in [keyed, keyless] {
-        let deliver =
-            async |time| deliver(&world.pool, &claim(time).occurred_at(time), async |tx| record(tx, "m").await).await;
+        let deliver = async |time| {
+            let claim = claim(time)?.ties(Ties::Skip).retention(WEEK).occurred_at(time);
+            deliver(&world.pool, &claim, async |tx| record(tx, "m").await).await
+        };
         assert!(deliver(UnixSeconds(now)).await.unwrap().is_processed());
-        let error = deliver(UnixSeconds(now * 1000)).await.unwrap_err();
-        assert!(error.to_string().contains("more than a day in the future"), "{error}");
-        assert_eq!(Disposition::of(&error), Disposition::DeadLetter);
+        for (time, text) in [(now * 10, "more than a day in the future"), (now * 1000, "before the year 10000")] {
+            let error = deliver(UnixSeconds(time)).await.unwrap_err();
+            assert!(error.to_string().contains(text), "{error}");
+            assert_eq!(Disposition::of(&error), Disposition::DeadLetter);
+        }
         assert!(deliver(UnixSeconds(now + 1)).await.unwrap().is_processed());
     }
 }
 
-#[idempotent(sequence(entity = "{sensor}", number = "time"), occurred_at = "time")]
+#[idempotent(sequence(entity = "{sensor}", number = "time", ties = "skip"), occurred_at = "time")]
 async fn take_reading(tx: &mut Transaction<'_, Db>, sensor: &str, time: UnixSeconds) -> sqlx::Result<()> {
     record(tx, sensor).await
 }
@@ -147,7 +152,7 @@ async fn take_reading(tx: &mut Transaction<'_, Db>, sensor: &str, time: UnixSeco
 #[tokio::test]
 async fn a_handler_without_a_key_can_guard_its_sequence() {
     let world = World::new().await;
-    let error = take_reading(&world.pool, "a", UnixSeconds(1_700_000_000_000)).await.unwrap_err();
+    let error = take_reading(&world.pool, "a", UnixSeconds(17_000_000_000)).await.unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::FutureTimestamp { .. })), "{error}");
     assert!(take_reading(&world.pool, "a", UnixSeconds(1_700_000_000)).await.unwrap().is_processed());
 }
@@ -187,4 +192,19 @@ async fn an_event_may_be_as_old_as_the_retention_and_a_day_ahead() {
             assert_eq!(log::has_line(&warning), warns, "{id}: {}", log::text());
         }
     }
+}
+
+#[tokio::test]
+async fn a_claim_with_a_key_and_occurred_at_needs_a_retention() {
+    let world = World::new().await;
+    for claim in [
+        claim("m").occurred_at(SystemTime::now()),
+        claim("m").occurred_at(UnixSeconds(0)),
+        claim("m").occurred_at(None::<UnixSeconds>),
+        claim("m").occurred_at(serde_json::json!("soon")),
+    ] {
+        assert_is_misuse(&world, &Path::ALL, &claim, "needs a `retention`").await;
+    }
+    let keyless = Claim::in_sequence("tests", "order", 1).unwrap().occurred_at(UnixSeconds(0));
+    assert_eq!(Path::Single.deliver(&world, &keyless).await, "processed");
 }

@@ -24,7 +24,7 @@ fn now() -> jiff::Timestamp {
     SystemTime::now().try_into().unwrap()
 }
 
-#[idempotent(key = r#"{event["id"]}"#, occurred_at = r#"event["created"]"#)]
+#[idempotent(key = r#"{event["id"]}"#, occurred_at = r#"event["created"]"#, retention = "7d")]
 async fn on_json(tx: &mut Transaction<'_, Db>, event: &Value) -> sqlx::Result<()> {
     record(tx, "on_json").await
 }
@@ -34,7 +34,7 @@ async fn on_json_version(tx: &mut Transaction<'_, Db>, event: &Value) -> sqlx::R
     record(tx, "on_json_version").await
 }
 
-#[idempotent(sequence(entity = r#"{event["order"]}"#, number = r#"event["time"].timestamp()"#))]
+#[idempotent(sequence(entity = r#"{event["order"]}"#, number = r#"event["time"].timestamp()"#, ties = "skip"))]
 async fn on_json_time(tx: &mut Transaction<'_, Db>, event: &Value) -> sqlx::Result<()> {
     record(tx, "on_json_time").await
 }
@@ -60,6 +60,34 @@ async fn other_json_values_are_missing_keys() {
         assert_dead_letter!(on_json(&world.pool, &id).await, MissingKey);
     }
     assert_eq!((world.effects().await, world.claims().await), (0, 0));
+}
+
+#[idempotent(key = "{id}", sender = r#"{event["tenant"].to_string()}"#, replay)]
+async fn of_tenant(_tx: &mut Transaction<'_, Db>, id: u8, event: &Value) -> sqlx::Result<String> {
+    Ok(event["secret"].to_string())
+}
+
+/// The same handler, whose caller computes the sender.
+#[idempotent(key = "{id}", sender = "{tenant}")]
+async fn of_named_tenant(_tx: &mut Transaction<'_, Db>, id: u8, tenant: &str) -> sqlx::Result<()> {
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_null_or_blank_json_sender_is_a_missing_key() {
+    let world = World::new().await;
+    for event in [json!({"tenant": null}), json!({"tenant": ""}), json!({"tenant": " "}), json!({})] {
+        assert_dead_letter!(of_tenant(&world.pool, 1, &event).await, MissingKey);
+    }
+    assert_eq!(world.claims().await, 0);
+
+    for tenant in [json!("acme"), json!("null"), json!(7)] {
+        assert!(of_tenant(&world.pool, 1, &json!({"tenant": tenant})).await.unwrap().is_processed());
+        assert!(of_named_tenant(&world.pool, 1, &tenant.to_string()).await.unwrap().is_processed());
+    }
+    assert_eq!(world.number("SELECT count(DISTINCT sender) FROM processed_messages").await, 3);
+    assert!(of_named_tenant(&world.pool, 1, &Value::Null.to_string()).await.unwrap().is_processed());
+    assert_eq!(world.number("SELECT count(*) FROM processed_messages WHERE sender = 'null'").await, 1);
 }
 
 #[tokio::test]
@@ -109,7 +137,7 @@ async fn json_timestamps_in_either_notation_share_one_order() {
     assert!(deliver(json!(1_000_000_001)).await.unwrap().is_processed());
 }
 
-#[idempotent(key = "{id}", occurred_at = "time")]
+#[idempotent(key = "{id}", occurred_at = "time", retention = "7d")]
 async fn on_optional_time<T: Timestamp>(tx: &mut Transaction<'_, Db>, id: u32, time: Option<&T>) -> sqlx::Result<()> {
     record(tx, "on_optional_time").await
 }
@@ -122,7 +150,12 @@ async fn an_absent_timestamp_skips_the_age_check() {
     assert!(on_optional_time(&world.pool, 2, Some(&now())).await.unwrap().is_processed());
 }
 
-#[idempotent(key = "{time.date()}", occurred_at = "time", sequence(entity = "{order}", number = "time"))]
+#[idempotent(
+    key = "{time.date()}",
+    occurred_at = "time",
+    retention = "7d",
+    sequence(entity = "{order}", number = "time", ties = "skip")
+)]
 async fn on_zoned(tx: &mut Transaction<'_, Db>, order: u32, time: jiff::ZonedDateTime) -> sqlx::Result<()> {
     record(tx, "on_zoned").await
 }

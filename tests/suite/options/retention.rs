@@ -4,13 +4,14 @@
 
 use std::time::Duration;
 
-use idempotent_runtime::{UnixMillis, idempotent};
+use idempotent_runtime::{UnixMillis, catalog, idempotent, purge, purge_every};
+use servers::{eventually, log};
 use sqlx::Transaction;
 
 use crate::Db;
-use crate::suite::harness::clock::{assert_is_kept_for, expiry, now};
+use crate::suite::harness::clock::{age_claims, assert_is_kept_for, expiry, now};
 use crate::suite::harness::paths::PATHS;
-use crate::suite::harness::{World, claim};
+use crate::suite::harness::{World, advance_clock, claim};
 
 const HOUR: i64 = 3_600_000;
 
@@ -59,8 +60,8 @@ async fn a_claim_is_kept_for_the_retention_in_each_unit() {
     keep_all_weeks(&world.pool, &["first", "2w"]).await.unwrap();
 
     for (key, retention) in [
-        ("default", 604_800_000),
-        ("builder", 604_800_000),
+        ("default", 3_153_600_000_000),
+        ("builder", 3_153_600_000_000),
         ("90s", 90_000),
         ("5min", 300_000),
         ("3h", 10_800_000),
@@ -99,4 +100,56 @@ async fn the_retention_of_a_future_event_counts_from_its_time() {
             assert_eq!(expiry(&world, &key).await, expected, "{key}");
         }
     }
+}
+
+#[tokio::test]
+async fn without_a_retention_a_late_redelivery_is_still_a_duplicate() {
+    let world = World::new().await;
+    keep_by_default(&world.pool, "attribute").await.unwrap();
+    world.deliver("builder").await.unwrap();
+    keep_seconds(&world.pool, "stated").await.unwrap();
+    for (days, purged) in [(8, 1), (3650, 0)] {
+        age_claims(&world, days).await;
+        assert_eq!(purge(&world.pool).await.unwrap(), purged);
+        assert!(keep_by_default(&world.pool, "attribute").await.unwrap().is_duplicate());
+        assert!(world.deliver("builder").await.unwrap().is_duplicate());
+    }
+}
+
+#[idempotent(sequence(entity = "{id}", number = "offset"))]
+#[expect(dead_code, reason = "it is found in the catalog")]
+async fn keep_no_claims(_tx: &mut Transaction<'_, Db>, id: &str, offset: i64) -> sqlx::Result<()> {
+    Ok(())
+}
+
+#[test]
+fn the_catalog_says_whose_claims_are_kept() {
+    let catalog = catalog().to_string();
+    for row in [
+        "| tests.keep_by_default |  | {id} |  |  | kept |",
+        "| tests.keep_days |  | {id} |  |  | 36500d |",
+        "| tests.keep_no_claims |  |  | {id} |  |  |",
+    ] {
+        assert!(catalog.contains(row), "{row}: {catalog}");
+    }
+}
+
+#[tokio::test]
+async fn purge_every_warns_once_of_the_handlers_that_state_no_retention() {
+    let world = World::new().await;
+    log::start();
+    // This test's runtime has one thread, so the task writes to this log.
+    tokio::spawn(purge_every(world.pool.clone(), Duration::from_secs(1)));
+    for _ in 0..2 {
+        keep_seconds(&world.pool, "m").await.unwrap();
+        age_claims(&world, 1).await;
+        advance_clock(Duration::from_secs(1)).await;
+        eventually("the claim is purged", async || world.claims().await == 0).await;
+    }
+
+    let text = log::text();
+    let warnings: Vec<_> = text.lines().filter(|line| line.contains("state no `retention`")).collect();
+    let [warning] = warnings[..] else { panic!("{text}") };
+    assert!(warning.contains("WARN") && warning.contains("tests.keep_by_default"), "{warning}");
+    assert!(!warning.contains("tests.keep_days") && !warning.contains("tests.keep_no_claims"), "{warning}");
 }

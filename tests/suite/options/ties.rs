@@ -1,11 +1,11 @@
 //! `ties`: whether a message runs if its number equals its entity's position.
 
-use idempotent_runtime::{Claim, Error, Outcome, Ties, deliver, deliver_each, idempotent};
+use idempotent_runtime::{Claim, Error, JsonExt as _, Outcome, Ties, UnixSeconds, deliver, deliver_each, idempotent};
 use sqlx::Transaction;
 
 use super::sequence::Order;
 use crate::Db;
-use crate::suite::harness::paths::PATHS;
+use crate::suite::harness::paths::{PATHS, Path, assert_is_misuse};
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, claim, record};
 
@@ -92,4 +92,35 @@ async fn ties_run_for_new_keys_only() {
     let keyless = Claim::in_sequence("tests", "order", 5).unwrap().ties(Ties::Run);
     let error = deliver(&world.pool, &keyless, async |tx| record(tx, "m").await).await.unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+}
+
+#[tokio::test]
+async fn a_claim_with_a_timestamp_needs_ties() {
+    let world = World::new().await;
+    let time = UnixSeconds(1_790_000_000);
+    for claim in [
+        claim("m").sequence("order", time),
+        claim("m").sequence("order", Some(&time)),
+        claim("m").sequence("order", serde_json::json!(time.0).timestamp()),
+        Claim::in_sequence("tests", "order", time).unwrap(),
+    ] {
+        assert_is_misuse(&world, &Path::ALL, &claim, "needs `ties`").await;
+    }
+    for (key, ties, expected) in
+        [("a", Ties::Skip, "processed"), ("b", Ties::Skip, "stale"), ("b", Ties::Run, "processed")]
+    {
+        assert_eq!(Path::Single.deliver(&world, &claim(key).sequence("order", time).ties(ties)).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_time_in_too_fine_a_unit_does_not_make_later_events_stale() {
+    let world = World::new().await;
+    for path in PATHS {
+        let name = format!("{path:?}");
+        let at = |time| claim(&name).sequence(&name, UnixSeconds(time)).ties(Ties::Skip);
+        let refused = Box::pin(path.deliver_all(&world.pool, &[at(1_790_000_000_000)])).await.unwrap_err();
+        assert!(matches!(Error::find(&refused), Some(Error::InvalidNumber { .. })), "{refused}");
+        assert_eq!(path.deliver(&world, &at(1_790_000_001)).await, "processed");
+    }
 }

@@ -1,36 +1,84 @@
-//! `migrate` warns if a handler with a default name has no rows, while its package has rows that no handler uses.
+//! `migrate` records the handlers' names, and refuses a new default name that resembles one which the program lacks.
 
-use idempotent_runtime::migrate;
-use servers::FrozenClock;
+use futures_util::future::try_join_all;
+use idempotent_runtime::{catalog, migrate, testing};
+use servers::log;
 
-use crate::suite::harness::World;
-use crate::suite::harness::renamed_handlers::{CHOSEN, KEYED, KEYLESS, OLD, store, suspects};
+use crate::suite::harness::renamed_handlers::{CHOSEN, KEYED, KEYLESS, OLD, earlier_version, printed_names};
+use crate::suite::harness::{World, beginning_with};
+
+async fn records_of(world: &World, name: &str) -> i64 {
+    let condition = format!("consumer = '' AND entity = '{name}'");
+    world.number(&format!("SELECT count(*) FROM processed_messages_positions WHERE {condition}")).await
+}
 
 #[tokio::test]
-async fn only_an_unused_name_of_the_package_makes_a_handler_without_rows_suspect() {
+async fn each_name_is_recorded_at_its_first_start_only() {
     let world = World::new().await;
-    let _clock = FrozenClock::start();
+    earlier_version(&world, &[KEYED, CHOSEN], &[]).await;
+    for _ in 0..2 {
+        migrate(&world.pool).await.unwrap();
+        for name in [KEYED, KEYLESS, CHOSEN] {
+            assert_eq!(records_of(&world, name).await, 1, "{name}");
+        }
+    }
+    assert!(catalog().to_string().contains(KEYED));
+    assert_eq!(testing::stored(&world.pool).await.unwrap(), "");
+}
+
+#[tokio::test]
+async fn a_new_default_name_is_refused_if_a_missing_name_has_its_package_or_function() {
+    const OLD_PACKAGE: &str = "former.renamed_with_key";
     let cases: [(&[&str], &[&str], &[&str]); _] = [
-        (&[OLD], &[], &[KEYED, KEYLESS]),
-        (&["other"], &["a", "b", OLD, "z"], &[KEYED, KEYLESS]),
-        (&[OLD, KEYED], &[], &[KEYLESS]),
-        (&[OLD], &[KEYLESS], &[KEYED]),
-        (&[CHOSEN, "tests", "tests-other.name", "other.tests.name"], &[], &[]),
+        // A function or a package was renamed.
+        (&[KEYED], &[OLD], &[OLD, KEYED]),
+        (&[KEYLESS], &[OLD], &[OLD, KEYLESS]),
+        (&[KEYED, KEYLESS], &[OLD_PACKAGE], &[OLD_PACKAGE, KEYED]),
+        (&[KEYED, KEYLESS], &[OLD, OLD_PACKAGE], &[OLD_PACKAGE, OLD, KEYED, OLD, KEYLESS]),
+        // A handler was only added, or only removed.
+        (&[KEYED], &[], &[]),
+        (&[], &[OLD], &[]),
+        // The new name is the handler's `consumer`.
+        (&[CHOSEN], &[OLD], &[]),
+        // Other services share the tables.
+        (&[KEYED], &["tests", "renamed_with_key", "tests-other.name", "other.tests.renamed_with_key"], &[]),
     ];
-    for (claims, positions, expected) in cases {
-        store(&world, claims, positions).await;
-        assert_eq!(suspects(migrate(&world.pool)).await, expected, "{claims:?}, {positions:?}");
+    for (lacked, had, expected) in cases {
+        let world = World::new().await;
+        earlier_version(&world, lacked, had).await;
+        assert_eq!(printed_names(migrate(&world.pool).await), expected, "{lacked:?}, {had:?}");
     }
 }
 
 #[tokio::test]
-async fn the_sample_is_the_thousand_claims_at_each_end() {
+async fn a_refused_start_records_nothing_and_is_refused_again() {
     let world = World::new().await;
-    let _clock = FrozenClock::start();
-    for (index, is_sampled) in [(999, true), (1000, false), (1001, true)] {
-        let mut claims = vec!["other"; 2001];
-        claims[index] = OLD;
-        store(&world, &claims, &[]).await;
-        assert_eq!(suspects(migrate(&world.pool)).await.contains(&KEYED), is_sampled, "{index}");
+    earlier_version(&world, &[KEYED, CHOSEN], &[OLD]).await;
+    for _ in 0..2 {
+        assert_eq!(printed_names(migrate(&world.pool).await), [OLD, KEYED]);
     }
+    assert_eq!((records_of(&world, KEYED).await, records_of(&world, CHOSEN).await), (0, 0));
+}
+
+#[tokio::test]
+async fn concurrent_first_starts_all_succeed() {
+    let world = World::new().await;
+    earlier_version(&world, &[KEYED, KEYLESS], &[]).await;
+    log::start();
+    try_join_all([&world.pool; 16].map(migrate)).await.unwrap();
+    assert!(!log::has_line(&["handlers' names"]), "{}", log::text());
+    assert!(records_of(&world, KEYED).await > 0);
+}
+
+#[tokio::test]
+async fn a_read_only_session_warns_of_a_name_that_it_cannot_record_and_still_refuses_a_rename() {
+    let world = World::new().await;
+    earlier_version(&world, &[KEYED], &[]).await;
+    let standby = beginning_with(crate::READ_ONLY).connect(world.database.url()).await.unwrap();
+    log::start();
+    migrate(&standby).await.unwrap();
+    assert!(log::has_line(&["WARN", "cannot record the handlers' names"]), "{}", log::text());
+
+    earlier_version(&world, &[], &[OLD]).await;
+    assert_eq!(printed_names(migrate(&standby).await), [OLD, KEYED]);
 }

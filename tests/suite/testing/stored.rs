@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use idempotent_runtime::{
-    Claim, Error, Outcome, UnixSeconds, catalog, deliver, deliver_each, idempotent, replay, testing,
+    Claim, Error, Outcome, Ties, UnixSeconds, catalog, deliver, deliver_each, idempotent, replay, testing,
 };
 use serde_json::{Value, json};
 use sqlx::Transaction;
@@ -28,7 +28,7 @@ async fn the_text_keeps_its_form() {
     for claim in [
         Claim::in_sequence("tests.stream", ("orders", 0), i64::MAX).unwrap(),
         Claim::in_sequence("tests.stream", "a b", i64::MIN).unwrap().sender("eu"),
-        claim("evt_2").sender("stripe").sequence("order-7", UnixSeconds(1_760_000_000)),
+        claim("evt_2").sender("stripe").sequence("order-7", UnixSeconds(1_760_000_000)).ties(Ties::Skip),
         claim("evt_10").sender("stripe").fingerprint("content"),
         claim("a").retention(Duration::ZERO),
         claim("B"),
@@ -116,7 +116,11 @@ async fn a_missing_table_is_reported() {
 /// Defines one handler with the given types. Each version needs a name of its own, because they share a program.
 macro_rules! version {
     ($name:ident, $id:ty, $created:ty, $body:ty) => {
-        #[idempotent(key = "{id}", fingerprint = "{body}", sequence(entity = "{order}", number = "created"))]
+        #[idempotent(
+            key = "{id}",
+            fingerprint = "{body}",
+            sequence(entity = "{order}", number = "created", ties = "skip")
+        )]
         async fn $name(
             tx: &mut Transaction<'_, Db>,
             id: $id,

@@ -116,6 +116,9 @@ impl Schema for Postgres {
         ORDER BY nspname NOT IN (current_user, 'public'), nspname",
     );
 
+    const PATH_FOLLOWS_LOGIN: Option<&str> =
+        Some(r#"SELECT 1 WHERE current_setting('search_path') ~* $$(^|,)\s*"?[$]user"?\s*(,|$)$$"#);
+
     const CREATE_TABLES: &str = include_str!("../../../migrations/postgres/0001_create_tables.sql");
 
     // Unlike `state`, the wait event does not depend on `track_activities`.

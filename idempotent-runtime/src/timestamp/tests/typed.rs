@@ -2,12 +2,13 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use crate::timestamp::number::Integer;
 use crate::timestamp::{EventTime, Number, NumberKind, OccurredAt, Timestamp, UnixMillis, UnixSeconds};
 
 /// Asserts a value's number, also behind a reference and inside `Some`, and that its type's `None` has no number.
 #[track_caller]
 pub(super) fn assert_number<T: Number>(value: &T, number: Option<i64>, kind: NumberKind) {
-    let forms: [&dyn Number; _] = [value, &value, &Some(value)];
+    let forms: [&dyn Number<Unit = T::Unit>; _] = [value, &value, &Some(value)];
     for form in forms {
         assert_eq!((form.number(), form.kind()), (number, kind));
     }
@@ -17,7 +18,8 @@ pub(super) fn assert_number<T: Number>(value: &T, number: Option<i64>, kind: Num
 #[track_caller]
 fn assert_micros<T: Timestamp + Number>(time: &T, micros: i64) {
     assert_eq!(time.unix_micros(), micros);
-    assert_number(time, Some(micros), NumberKind::Timestamp);
+    // The only times beyond the year 9999 in these tests are the saturated ones.
+    assert_number(time, (micros != i64::MAX).then_some(micros), NumberKind::Timestamp);
 
     let present: [&dyn OccurredAt; _] = [time, &time, &Some(time), &&Some(time), &&&Some(time)];
     assert_eq!(present.map(OccurredAt::event_time), [EventTime::Micros(micros); 5]);
@@ -27,7 +29,7 @@ fn assert_micros<T: Timestamp + Number>(time: &T, micros: i64) {
 
 #[test]
 fn an_integer_is_stored_unchanged_if_it_fits() {
-    let cases: [(&dyn Number, Option<i64>); _] = [
+    let cases: [(&dyn Number<Unit = Integer>, Option<i64>); _] = [
         (&0_u8, Some(0)),
         (&u8::MAX, Some(255)),
         (&u16::MAX, Some(65_535)),
@@ -62,6 +64,12 @@ fn unix_seconds_and_milliseconds_are_scaled_and_saturate() {
         assert_micros(&UnixSeconds(count), from_seconds);
         assert_micros(&UnixMillis(count), from_millis);
     }
+}
+
+#[test]
+fn a_time_is_a_number_until_the_end_of_the_year_9999() {
+    assert_micros(&UnixMillis(253_402_300_799_999), 253_402_300_799_999_000);
+    assert_number(&UnixMillis(253_402_300_800_000), None, NumberKind::Timestamp);
 }
 
 /// Nanoseconds since 1970, and the microseconds of the types that round toward zero.

@@ -10,7 +10,7 @@ use sqlx::Pool;
 
 use crate::suite::harness::batches::Results;
 use crate::suite::harness::paths::Path;
-use crate::suite::harness::{Tx, World, claim, record};
+use crate::suite::harness::{Tx, WEEK, World, claim, record};
 use crate::{Db, KEY};
 
 pub(super) type Message = &'static str;
@@ -44,7 +44,7 @@ impl Options {
         match self {
             Self::Key | Self::Replay => claim(key),
             Self::Fingerprint => claim(key).fingerprint(number),
-            Self::OccurredAt => claim(key).occurred_at(SystemTime::now()),
+            Self::OccurredAt => claim(key).retention(WEEK).occurred_at(SystemTime::now()),
             Self::Sequence => Claim::in_sequence("tests", entity, number).unwrap(),
             Self::SequenceWithKey => claim(key).sequence(entity, number),
             Self::Ties => Self::SequenceWithKey.claim(message).ties(Ties::Run),

@@ -8,7 +8,7 @@ use sqlx::pool::PoolOptions;
 use sqlx::{Executor as _, Transaction};
 
 use crate::Db;
-use crate::suite::harness::{After, World, claim, drop_after, record, settings};
+use crate::suite::harness::{After, WEEK, World, claim, drop_after, record, settings};
 
 #[idempotent(key = "{id}", join)]
 async fn inner(tx: &mut Transaction<'_, Db>, id: &str, statement: &'static str) -> sqlx::Result<()> {
@@ -104,7 +104,7 @@ async fn options_work_and_skipped_messages_leave_nothing() {
 
     let error = charge(&mut tx, "a", 2, 900).await.unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
-    let old = claim("old").sequence("a", 1).occurred_at(SystemTime::UNIX_EPOCH);
+    let old = claim("old").sequence("a", 1).retention(WEEK).occurred_at(SystemTime::UNIX_EPOCH);
     let error = join(&mut tx, &old, async |tx| record(tx, "old").await).await.unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::Expired { .. })), "{error}");
     let isolated = claim("isolated").isolation(Isolation::Serializable);

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use crate::Db;
 use crate::suite::harness::cancelled_join::{cancel_join, inner_claims};
 use crate::suite::harness::results::labels;
-use crate::suite::harness::{Tx, World, claim, deliver_to, drop_after, processed_copies, record};
+use crate::suite::harness::{Tx, WEEK, World, claim, deliver_to, drop_after, processed_copies, record};
 
 fn messages(keys: &[&str]) -> Vec<(Claim, ())> {
     keys.iter().map(|key| (claim(key), ())).collect()
@@ -104,10 +104,10 @@ async fn purge_after_30_days(world: &World) {
 }
 
 #[tokio::test]
-async fn an_inner_step_repeats_after_a_purge_unless_it_has_a_long_retention_of_its_own() {
+async fn an_inner_step_repeats_after_a_purge_only_if_it_states_a_short_retention_of_its_own() {
     let long = Duration::from_hours(36_500 * 24);
     let stock = Claim::new("stock", "order-1").unwrap();
-    for (inner, times_taken) in [(stock.clone(), 2), (stock.retention(long), 1)] {
+    for (inner, times_taken) in [(stock.clone().retention(WEEK), 2), (stock, 1)] {
         let world = World::new().await;
         ask_for_stock(&world, &claim("placed").retention(long), &inner).await;
         purge_after_30_days(&world).await;

@@ -1,0 +1,68 @@
+//! Notices that new tables would hide those of another PostgreSQL schema, whose messages would then run again.
+
+use sqlx::Pool;
+
+use crate::database::Database;
+use crate::store::guard::read;
+use crate::store::request::fetch_text;
+use crate::store::schema::tables::{SchemaMismatch, TableState, Tables, not_migrated};
+
+/// How many schemas a message names. Every new tenant gets that message.
+const MAX_NAMED_SCHEMAS: usize = 10;
+
+/// Looks in the other schemas for a table that is missing here.
+///
+/// It may be another service's, so the result is only a warning, unless the path changes with the login. Beside thousands
+/// of schemas the query is slow, so it runs before the migration takes its lock.
+pub(super) async fn check_other_schemas<DB: Database>(
+    pool: &Pool<DB>,
+    tables: &Tables,
+) -> sqlx::Result<Option<String>> {
+    let Some(HiddenTables { new_schema, schemas }) = HiddenTables::find(pool, tables).await else { return Ok(None) };
+    // The list of schemas comes last, because a log may cut off a long line.
+    if let Some(sql) = DB::PATH_FOLLOWS_LOGIN
+        && !fetch(pool, sql).await?.is_empty()
+    {
+        return Err(not_migrated(format!(
+            "no tables were created in schema {new_schema:?}, because another schema already has this library's, and \
+             `search_path` contains `$user`, which changes with the login. If those tables are this service's, new ones \
+             would make its old messages run again: restore its path by \"Keep the tables in the search path\" in \
+             `idempotent_runtime::guide::upgrading`. Only for a new service or tenant, call \
+             `idempotent_runtime::migrate_in(&pool, {new_schema:?})` instead. The existing tables are in {schemas}"
+        )));
+    }
+    Ok(Some(format!(
+        "creating empty tables in schema {new_schema:?}, although another schema already has this library's. If those \
+         are this service's, its old messages will run again: stop it, and follow \"New tables hide the old ones\" in \
+         the runbook, `idempotent_runtime::guide::operating`. A new service or tenant needs no repair. The existing \
+         tables are in {schemas}"
+    )))
+}
+
+struct HiddenTables {
+    /// The schema in which the missing tables would be created.
+    new_schema: String,
+    /// The schemas that have them, as text for a message.
+    schemas: String,
+}
+
+impl HiddenTables {
+    async fn find<DB: Database>(pool: &Pool<DB>, tables: &Tables) -> Option<Self> {
+        let sql = DB::DESCRIBE_OTHER_SCHEMAS.filter(|_| tables.any(&TableState::Missing))?;
+        let rows = fetch(pool, sql).await;
+        let rows = rows.inspect_err(|error| tracing::warn!(%error, "cannot look for tables in other schemas")).ok()?;
+        let by_schema = rows.chunk_by(|a, b| SchemaMismatch::from_row(a) == SchemaMismatch::from_row(b));
+        let hidden = by_schema.filter(|rows| tables.would_hide(rows));
+        let hidden: Vec<_> = hidden.filter_map(|rows| SchemaMismatch::from_row(rows.first()?)).collect();
+        let current_schema = &hidden.first()?.current_schema;
+        let new_schema = tables.schema_mismatch().map_or(current_schema, |mismatch| &mismatch.table_schema);
+        let named: Vec<_> = hidden.iter().take(MAX_NAMED_SCHEMAS).map(|other| &other.table_schema).collect();
+        let rest = if hidden.len() > named.len() { &format!(" and {} more", hidden.len() - named.len()) } else { "" };
+        Some(Self { new_schema: new_schema.clone(), schemas: format!("{named:?}{rest}") })
+    }
+}
+
+async fn fetch<DB: Database>(pool: &Pool<DB>, sql: &str) -> sqlx::Result<Vec<Vec<String>>> {
+    let sql = sql.to_owned();
+    read(pool, async move |connection| fetch_text::<DB>(connection, &sql).await).await
+}

@@ -4,6 +4,7 @@ mod json;
 
 use idempotent_runtime::{Claim, KeyPart as _, Outcome, replay};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use sqlx::SqlitePool;
 
 use crate::json::{parse, submit};
@@ -19,6 +20,7 @@ async fn main() {
     stored_fingerprints_still_match(&pool).await;
     keys_keep_every_digit();
     floats_in_tagged_enums_are_replayed(&pool).await;
+    a_renamed_field_is_noticed_behind_any_number(&pool).await;
 }
 
 /// These are the fingerprints that commit `d58148a` stores with `arbitrary_precision`.
@@ -56,5 +58,34 @@ async fn floats_in_tagged_enums_are_replayed(pool: &SqlitePool) {
     let reply = Reply::Quoted { rate: 1.1, fee: 0.1 };
     for expected in [Outcome::Processed(reply), Outcome::Replayed(reply)] {
         assert_eq!(replay(pool, &claim, async |_| Ok::<_, sqlx::Error>(reply)).await.unwrap(), expected);
+    }
+}
+
+/// With a float in the tagged enum, the value is read through a `Value`, and otherwise straight from its text.
+async fn a_renamed_field_is_noticed_behind_any_number(pool: &SqlitePool) {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "status")]
+    enum Quote {
+        Missing,
+        Quoted { rate: f64 },
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Receipt {
+        refunded: Option<u8>,
+    }
+    type Reply = (Quote, f64, u128, Value, Receipt);
+
+    for quote in [r#"{"status":"Missing"}"#, r#"{"status":"Quoted","rate":1.1}"#] {
+        for (field, expected) in [("refunded", "replayed"), ("refund", "duplicate")] {
+            let stored = parse(&format!(r#"[{quote},0.1,{},[1.50,1e999],{{"{field}":9}}]"#, u128::MAX));
+            let claim = Claim::new("receipt", (quote, field)).unwrap();
+            replay(pool, &claim, async |_| Ok::<_, sqlx::Error>(stored.clone())).await.unwrap();
+
+            let retry = replay(pool, &claim, async |_| Err::<Reply, _>(sqlx::Error::RowNotFound)).await.unwrap();
+            assert_eq!(retry.as_str(), expected, "{stored}");
+            if let Outcome::Replayed(reply) = retry {
+                assert_eq!(serde_json::to_value(reply).unwrap(), stored);
+            }
+        }
     }
 }

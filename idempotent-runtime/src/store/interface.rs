@@ -198,7 +198,7 @@ pub(crate) trait Store: sqlx::Database + ErrorCodes {
 
     fn delete(connection: &mut Self::Connection, table: Table, keys: &[PrimaryKey<'_>]) -> impl Reply<()>;
 
-    /// Stores values for replay. If it returns SQL, the request that ends the delivery must begin with that.
+    /// Stores values for replay. If it returns SQL, that has to run before the next call, and before the delivery ends.
     fn store_values(
         connection: &mut Self::Connection,
         values: &[NewValue<'_>],

@@ -27,3 +27,4 @@ mod sqlx_internals;
 mod statement_statistics;
 mod subtransactions;
 mod unfinished_copy;
+mod value_pieces;

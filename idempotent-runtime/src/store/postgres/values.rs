@@ -4,6 +4,8 @@
 //! runs, and a failed attempt would abort the transaction, so every delivery has to look at them first. To keep that from
 //! costing a round trip, the write travels with the commit. That request cannot have parameters, so the values go ahead
 //! in transaction-local settings. That keeps them out of SQL text, but a statement log can show them as parameters.
+//!
+//! A batch with large values does this for one piece of them at a time, and only the last write travels with the commit.
 
 use sqlx::{PgConnection, Row as _};
 

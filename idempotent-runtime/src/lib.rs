@@ -139,7 +139,7 @@ pub mod testing;
 mod timestamp;
 mod transient;
 
-pub use api::batch::deliver_batch;
+pub use api::batch::{BatchResults, deliver_batch};
 pub use api::deliver::deliver;
 pub use api::each::deliver_each;
 #[cfg(feature = "replay")]

@@ -13,7 +13,6 @@ mod shared_definition;
 
 pub use std::any::{type_name, type_name_of_val};
 pub use std::borrow::Cow;
-pub use std::vec::Vec;
 
 pub use crate::__register as register;
 pub use crate::__require_replay as require_replay;
@@ -30,6 +29,7 @@ pub use self::fields::{fields, nested};
 pub use self::misuse::{list_beside_each, parameter_without_braces};
 pub use self::probe::{AnyField, Fallback, No, Probe, SyncField, Yes, after, probe};
 pub use self::shared_definition::{Types, check_types};
+use crate::api::batch::BatchResults;
 // Without the feature, `require_replay` fails the build, and this only prevents a second error.
 #[cfg(not(feature = "replay"))]
 pub use crate::api::batch::deliver_batch as replay_batch;
@@ -71,7 +71,7 @@ pub type WithOutcome<R> = Result<Outcome<<R as HandlerResult>::Ok>, <R as Handle
 pub type WithBatch<R> = Result<Batch<<R as HandlerResult>::Ok>, <R as HandlerResult>::Err>;
 
 /// The result of a batch function whose handler returns `R`.
-pub type PerMessage<R> = Result<Vec<R>, <R as HandlerResult>::Err>;
+pub type PerMessage<R> = Result<BatchResults<R>, <R as HandlerResult>::Err>;
 
 /// The pool type for an alias of a transaction or connection.
 pub type PoolOf<X> = Pool<<X as Joinable>::Database>;

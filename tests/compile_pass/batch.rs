@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use idempotent_runtime::Outcome::{self, Duplicate, Processed, Replayed, Stale};
-use idempotent_runtime::{Claim, Database, Error, KeyPart, idempotent};
+use idempotent_runtime::{BatchResults, Claim, Database, Error, KeyPart, idempotent};
 use sqlx::{SqliteConnection, SqlitePool, SqliteTransaction, Transaction};
 
 use super::migrated_pool;
@@ -20,7 +20,7 @@ struct Credit {
 const FIRST: Credit = Credit { id: "a", cents: 1 };
 const SECOND: Credit = Credit { id: "b", cents: 2 };
 
-fn outcomes<T, E: std::fmt::Debug>(results: Result<Vec<Result<Outcome<T>, E>>, E>) -> Vec<Outcome<T>> {
+fn outcomes<T, E: std::fmt::Debug>(results: Result<BatchResults<Result<Outcome<T>, E>>, E>) -> Vec<Outcome<T>> {
     results.unwrap().into_iter().map(Result::unwrap).collect()
 }
 
@@ -81,7 +81,8 @@ async fn options_and_claims_apply_to_each_message() {
     let expected = [Replayed(key("a")), Processed(key("b")), Processed(key("tie")), Stale];
     assert_eq!(outcomes(charge_all(&pool, "eu", &events).await), expected);
 
-    let error = charge_all(&pool, "eu", &[Credit { cents: 9, ..FIRST }]).await.unwrap().remove(0).unwrap_err();
+    let error =
+        Vec::from(charge_all(&pool, "eu", &[Credit { cents: 9, ..FIRST }]).await.unwrap()).remove(0).unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
 }
 
@@ -151,7 +152,7 @@ trait Inbox {
         &self,
         pool: &SqlitePool,
         ids: &[u8],
-    ) -> impl Future<Output = sqlx::Result<Vec<sqlx::Result<Outcome<u8>>>>> + Send;
+    ) -> impl Future<Output = sqlx::Result<BatchResults<sqlx::Result<Outcome<u8>>>>> + Send;
 }
 
 impl Inbox for Shop<u8> {

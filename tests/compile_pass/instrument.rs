@@ -46,7 +46,7 @@ async fn joined(tx: &mut SqliteTransaction<'_>, id: u8) -> sqlx::Result<i64> {
 fn spawn(pool: SqlitePool) {
     tokio::spawn(async move {
         above(&pool, "a").await?;
-        all_above(&pool, &["a"]).await?;
+        let _ = all_above(&pool, &["a"]).await?;
         below(&pool, "a").await?;
         skip_nothing(&pool, vec![1]).await?;
         joined(&mut pool.begin().await?, 1).await?;
@@ -79,7 +79,7 @@ async fn the_order_decides_what_has_a_span() {
         below(&pool, "a").await.unwrap();
         assert_eq!(take_names(), expected);
     }
-    all_above(&pool, &["a", "b", "c"]).await.unwrap();
-    all_below(&pool, &["a", "b", "c"]).await.unwrap();
+    let _ = all_above(&pool, &["a", "b", "c"]).await.unwrap();
+    let _ = all_below(&pool, &["a", "b", "c"]).await.unwrap();
     assert_eq!(take_names(), ["above", "above"]);
 }

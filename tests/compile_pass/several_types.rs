@@ -153,7 +153,7 @@ async fn each_handler_that_mixes_types_logs_one_warning() {
         }
         // These ids have not collided yet.
         apply_one(pool, &Order(1)).await?;
-        apply_in_batch(pool, &[Refund(2)]).await?;
+        let _ = apply_in_batch(pool, &[Refund(2)]).await?;
         apply_each(pool, vec![Order(1)], 1).await?;
         apply_each(pool, vec![Refund(1)], 1).await?;
         Totals.project(pool, 1).await?;

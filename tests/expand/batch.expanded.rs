@@ -82,9 +82,7 @@ async fn grant_credits(
     #[cfg(not(doc))]
     __messages: &[Credit],
 ) -> sqlx::Result<
-    ::idempotent_runtime::__private::Vec<
-        sqlx::Result<::idempotent_runtime::Outcome<i64>>,
-    >,
+    ::idempotent_runtime::BatchResults<sqlx::Result<::idempotent_runtime::Outcome<i64>>>,
 > {
     #[cfg(doc)]
     let __pool = pool;

@@ -93,12 +93,13 @@ where
 /// # Errors
 ///
 /// Gives up if a shutdown is requested during an outage.
-pub async fn retry_batch<T, F>(
+pub async fn retry_batch<T, R, F>(
     shutdown: &Shutdown,
     handler: impl Fn() -> F,
 ) -> Result<Vec<Option<sqlx::Result<T>>>, Interrupted>
 where
-    F: Future<Output = sqlx::Result<Vec<sqlx::Result<T>>>>,
+    F: Future<Output = sqlx::Result<R>>,
+    R: IntoIterator<Item = sqlx::Result<T>>,
 {
     let mut calls = 0_u64;
     retry_database(shutdown, || {
@@ -118,7 +119,7 @@ where
 
 /// Replaces the errors of messages that must wait with `None`. If that leaves no result, returns the first of them.
 fn own_results<T>(
-    results: Vec<sqlx::Result<T>>,
+    results: impl IntoIterator<Item = sqlx::Result<T>>,
     must_wait: impl Fn(&sqlx::Error) -> bool,
 ) -> sqlx::Result<Vec<Option<sqlx::Result<T>>>> {
     let mut outage = None;

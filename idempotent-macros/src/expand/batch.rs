@@ -104,7 +104,7 @@ pub(super) fn signature(handler: &Handler, options: &Options, batch: &Batch) -> 
     if let ReturnType::Type(_, output) = &mut signature.output {
         let single = output.to_token_stream();
         match ok_type(output) {
-            Some(value) => *value = Type::Verbatim(quote_spanned!(span=> #runtime::__private::Vec<#single>)),
+            Some(value) => *value = Type::Verbatim(quote_spanned!(span=> #runtime::BatchResults<#single>)),
             None => **output = Type::Verbatim(quote_spanned!(span=> #runtime::__private::PerMessage<#single>)),
         }
     }

@@ -23,7 +23,7 @@ async fn a_thousand_messages_share_a_transaction_and_more_on_sqlite() {
     let batch = deliver_batch(&world.pool, claims, async |_, index| -> sqlx::Result<i64> {
         Ok(if index < 999 { 0 } else { world.claims().await })
     });
-    let last_two = Box::pin(batch).await.unwrap().split_off(999);
+    let last_two = Vec::from(Box::pin(batch).await.unwrap()).split_off(999);
     let committed_before: Vec<_> = last_two.into_iter().map(|result| result.unwrap().value().unwrap()).collect();
     assert_eq!(committed_before, if Db::NAME == "SQLite" { [0, 0] } else { [0, 1_000] });
 }

@@ -207,7 +207,7 @@ async fn a_cancelled_batch_can_be_redelivered() {
         let ids = ["a", "b", "c"].map(|id| format!("{id}{polls}"));
         let messages = [(&*ids[0], Act::Succeed), (&*ids[1], Act::ReturnError), (&*ids[2], Act::Succeed)];
         let _ = drop_after(polls, act_on_all(&world.pool, &messages)).await;
-        act_on_all(&world.pool, &messages).await.unwrap();
+        let _ = act_on_all(&world.pool, &messages).await.unwrap();
     }
     assert_eq!((world.effects().await, world.claims().await), (78, 78));
 }

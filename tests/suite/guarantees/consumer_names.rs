@@ -43,7 +43,7 @@ async fn every_call_refuses_a_shared_name_and_an_invalid_claim() {
         let after_a_valid_one = || vec![(claim("valid"), ()), (refused.clone(), ())];
         let batch = deliver_batch(&world.pool, [Ok(refused.clone())], async |tx, _| record(tx, "m").await).await;
         let mut results = vec![
-            batch.unwrap().remove(0).map(drop),
+            Vec::from(batch.unwrap()).remove(0).map(drop),
             replay(&world.pool, &refused, async |tx| record(tx, "m").await).await.map(drop),
             deliver_each(&world.pool, after_a_valid_one(), async |tx, _| record(tx, "m").await).await.map(drop),
             refused.stored_key().map(drop),

@@ -10,7 +10,7 @@ use crate::Db;
 pub(crate) type Results = sqlx::Result<Vec<sqlx::Result<Outcome<()>>>>;
 
 /// Runs `batch`. Once `trigger` is notified, other work takes the pool's only connection for good, and timeouts pass at once.
-pub(crate) async fn exhaust_pool(pool: &Pool<Db>, trigger: &Notify, batch: impl Future<Output = Results>) -> Results {
+pub(crate) async fn exhaust_pool<T>(pool: &Pool<Db>, trigger: &Notify, batch: impl Future<Output = T>) -> T {
     let other_work = async {
         trigger.notified().await;
         let connection = pool.acquire().await.unwrap();

@@ -126,8 +126,8 @@ impl Path {
                 tx.commit().await?;
                 return Ok(batch?.outcomes.into_iter().map(Ok).collect());
             }
-            Self::Batch => results = deliver_batch(pool, claims.iter().cloned().map(Ok), for_batch).await?,
-            Self::ReplayBatch => results = replay_batch(pool, claims.iter().cloned().map(Ok), for_batch).await?,
+            Self::Batch => results = deliver_batch(pool, claims.iter().cloned().map(Ok), for_batch).await?.into(),
+            Self::ReplayBatch => results = replay_batch(pool, claims.iter().cloned().map(Ok), for_batch).await?.into(),
         }
         Ok(results.into_iter().map(without_value).collect())
     }

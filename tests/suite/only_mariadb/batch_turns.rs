@@ -30,7 +30,7 @@ async fn start_taking_turns(pool: &MySqlPool) {
         }
         Ok(())
     });
-    batch.await.unwrap();
+    let _ = batch.await.unwrap();
 }
 
 async fn is_turn_taken(world: &World) -> bool {
@@ -76,7 +76,7 @@ async fn the_turn_ends_with_the_transaction_and_not_before() {
     for (call, result) in [("a", true), ("a", true), ("b", false)] {
         let handler =
             async |_: &mut sqlx::MySqlTransaction<'_>, _| result.then_some(()).ok_or(sqlx::Error::RowNotFound);
-        Box::pin(deliver_batch(&pool, claims(call, 2), handler)).await.unwrap();
+        let _ = Box::pin(deliver_batch(&pool, claims(call, 2), handler)).await.unwrap();
         assert!(!is_turn_taken(&world).await, "{call}");
     }
 
@@ -107,12 +107,12 @@ async fn a_batch_ends_its_turn_before_it_returns_and_keeps_its_connection() {
         }
         Ok(())
     });
-    Box::pin(blocked).await.unwrap();
+    let _ = Box::pin(blocked).await.unwrap();
 
     let first_session = session().await;
     for kind in ["new messages", "duplicates"] {
         let _ = proxy.take_sent_bytes();
-        Box::pin(deliver_batch(&pool, claims("m", 2), async |_, _| sqlx::Result::<()>::Ok(()))).await.unwrap();
+        let _ = Box::pin(deliver_batch(&pool, claims("m", 2), async |_, _| sqlx::Result::<()>::Ok(()))).await.unwrap();
         let sent = String::from_utf8_lossy(&proxy.take_sent_bytes()).into_owned();
         assert_eq!((sent.matches("get_lock").count(), sent.matches("release_lock").count()), (1, 1), "{kind}");
         assert_eq!(session().await, first_session, "{kind}");
@@ -120,7 +120,7 @@ async fn a_batch_ends_its_turn_before_it_returns_and_keeps_its_connection() {
 
     // If the server refuses to end the turn, closing the connection does.
     proxy.rewrite("release_lock", "unknown_name");
-    Box::pin(deliver_batch(&pool, claims("last", 2), async |_, _| sqlx::Result::<()>::Ok(()))).await.unwrap();
+    let _ = Box::pin(deliver_batch(&pool, claims("last", 2), async |_, _| sqlx::Result::<()>::Ok(()))).await.unwrap();
     assert_ne!(session().await, first_session);
     resume();
     eventually("the turn has ended", async || !is_turn_taken(&world).await).await;
@@ -137,5 +137,5 @@ async fn a_lone_message_that_has_lost_a_deadlock_takes_a_turn() {
         }
         Ok::<_, sqlx::Error>(is_turn_taken(&world).await)
     });
-    assert_eq!(batch.await.unwrap().remove(0).unwrap().value(), Some(true));
+    assert_eq!(Vec::from(batch.await.unwrap()).remove(0).unwrap().value(), Some(true));
 }

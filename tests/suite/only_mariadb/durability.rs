@@ -33,11 +33,13 @@ async fn deliver(pool: &MySqlPool, mode: Mode, key: &str) -> Outcome<()> {
         }
         Mode::Batch => {
             let claims = [Ok(claim(key)), Ok(claim(key))];
-            deliver_batch(pool, claims, async |_, _| succeed()).await.unwrap().remove(0).unwrap()
+            Vec::from(deliver_batch(pool, claims, async |_, _| succeed()).await.unwrap()).remove(0).unwrap()
         }
         Mode::FailingBatch => {
             let claims = [Ok(claim(key)), Ok(claim("failing"))];
-            deliver_batch(pool, claims, async |_, _| Err(sqlx::Error::RowNotFound)).await.unwrap().remove(0).unwrap()
+            Vec::from(deliver_batch(pool, claims, async |_, _| Err(sqlx::Error::RowNotFound)).await.unwrap())
+                .remove(0)
+                .unwrap()
         }
         Mode::Join => {
             let mut tx = pool.begin().await.unwrap();

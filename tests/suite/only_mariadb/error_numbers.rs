@@ -33,7 +33,7 @@ async fn errors_of(
     let keys = ["before", "m", "after"];
     let claims = [claim("before"), in_batch, claim("after")];
     let batch = deliver_batch(&world.pool, claims.map(Ok), async |tx, index| handler(tx, keys[index]).await);
-    let mut results = Box::pin(batch).await.unwrap();
+    let mut results = Vec::from(Box::pin(batch).await.unwrap());
     assert_eq!(labels(&results), ["processed", "failed", "processed"]);
 
     assert_eq!((world.effects().await, world.claims().await), (3, 3));

@@ -15,8 +15,8 @@ async fn smaller_batches_find_the_message_that_violates_a_deferred_constraint() 
     world.run("ALTER TABLE effects ADD UNIQUE (id) DEFERRABLE INITIALLY DEFERRED").await;
     let effects = ["a", "b", "c", "d", "a", "e", "f"];
     let claims = (0..effects.len()).map(|id| Claim::new("tests", id));
-    let mut results =
-        deliver_batch(&world.pool, claims, async |tx, index| record(tx, effects[index]).await).await.unwrap();
+    let batch = deliver_batch(&world.pool, claims, async |tx, index| record(tx, effects[index]).await);
+    let mut results = Vec::from(batch.await.unwrap());
     assert!(results.remove(4).unwrap_err().as_database_error().unwrap().is_unique_violation());
     assert!(results.into_iter().all(|result| result.unwrap().is_processed()));
     assert_eq!((world.effects().await, world.claims().await), (6, 6));

@@ -86,7 +86,7 @@ async fn it_is_a_dead_letter_whatever_an_outer_handler_does_with_the_error() {
             let claims = (0..3).map(|id| Claim::new("tests", id));
             let batch =
                 deliver_batch(&world.pool, claims, async |tx, id| if id == 1 { outer(tx).await } else { Ok(()) });
-            check(Box::pin(batch).await.unwrap().remove(1).unwrap_err()).await;
+            check(Vec::from(Box::pin(batch).await.unwrap()).remove(1).unwrap_err()).await;
         }
     }
 }

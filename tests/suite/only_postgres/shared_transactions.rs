@@ -119,7 +119,7 @@ async fn a_cancelled_nested_commit_undoes_no_other_message_after_a_long_time_wit
     let world = World::new().await;
     let _clock = FrozenClock::start();
     let earlier = (0..40).map(|index| Claim::new("tests", ("earlier", index)));
-    deliver_batch(&world.pool, earlier, async |_, _| sqlx::Result::<()>::Ok(())).await.unwrap();
+    let _ = deliver_batch(&world.pool, earlier, async |_, _| sqlx::Result::<()>::Ok(())).await.unwrap();
 
     let batch = deliver_batch(&world.pool, claims(3), async |tx, index| {
         record(tx, "m").await?;

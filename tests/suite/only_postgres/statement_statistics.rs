@@ -27,7 +27,7 @@ async fn send_traffic(pool: &PgPool, round: i64) -> sqlx::Result<()> {
         tx.commit().await?;
 
         let claims = (0..=round).map(|index| Claim::new("batch", (round, index)));
-        deliver_batch(pool, claims, async |tx, _| join_twice(tx, fastrand::i64(..)).await).await?;
+        let _ = deliver_batch(pool, claims, async |tx, _| join_twice(tx, fastrand::i64(..)).await).await?;
     }
     purge(pool).await.map(drop)
 }

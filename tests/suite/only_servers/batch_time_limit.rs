@@ -57,7 +57,7 @@ async fn deliver_claims_stalling(
         }
         Ok(())
     });
-    timeout(limit, Box::pin(batch)).await.expect("the batch stalled")
+    timeout(limit, Box::pin(batch)).await.expect("the batch stalled").map(Vec::from)
 }
 
 async fn assert_all_processed(world: &World, results: &[sqlx::Result<Outcome<()>>]) {

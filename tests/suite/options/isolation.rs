@@ -90,7 +90,7 @@ async fn the_attributes_level_replaces_the_connections_for_one_call() {
         let pool = &world.pool;
         for (result, expected) in [
             (at_read_committed(pool, &world, 1).await, COMMITTED),
-            (all_at_read_committed(pool, &world, &[2, 3]).await.unwrap().remove(1), COMMITTED),
+            (Vec::from(all_at_read_committed(pool, &world, &[2, 3]).await.unwrap()).remove(1), COMMITTED),
             (at_repeatable_read(pool, &world, 1).await, REPEATABLE),
             (at_serializable(pool, &world, 1).await, SERIALIZABLE),
             (at_default_level(pool, &world, 1).await, default),

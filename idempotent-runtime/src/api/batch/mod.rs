@@ -3,6 +3,7 @@
 mod abandoned;
 mod messages;
 mod progress;
+mod results;
 
 use std::panic::AssertUnwindSafe;
 
@@ -15,6 +16,7 @@ use tracing::Instrument as _;
 use self::abandoned::confirm_rollback;
 use self::messages::{Failure, Group};
 use self::progress::Progress;
+pub use self::results::BatchResults;
 use super::call::{Call, Codec};
 use super::process::process;
 use crate::claim::Claim;
@@ -81,7 +83,7 @@ pub fn deliver_batch<DB, I, T, E, F>(
     pool: &Pool<DB>,
     claims: I,
     handler: F,
-) -> impl Future<Output = Result<Vec<Result<Outcome<T>, E>>, E>>
+) -> impl Future<Output = Result<BatchResults<Result<Outcome<T>, E>>, E>>
 where
     DB: Database,
     I: IntoIterator<Item = sqlx::Result<Claim>>,
@@ -97,7 +99,7 @@ pub(super) async fn process_batch<DB, T, E, F>(
     claims: Vec<sqlx::Result<Claim>>,
     codec: Option<Codec<T>>,
     handler: F,
-) -> Result<Vec<Result<Outcome<T>, E>>, E>
+) -> Result<BatchResults<Result<Outcome<T>, E>>, E>
 where
     DB: Database,
     E: From<sqlx::Error>,
@@ -123,7 +125,7 @@ where
             Err(error) => progress.group_failed(&group, &run, delivery, error),
         }
     }
-    progress.messages.into_results()
+    progress.messages.into_results().map(BatchResults::from)
 }
 
 /// The handler's values, in order. The error is `None` if the pass stopped although nothing had failed.

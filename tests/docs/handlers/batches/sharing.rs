@@ -3,12 +3,12 @@
 use std::cell::RefCell;
 use std::collections::HashSet;
 
-use idempotent_runtime::{Claim, Outcome, dead_letter, deliver, deliver_batch, idempotent};
+use idempotent_runtime::{BatchResults, Claim, Outcome, dead_letter, deliver, deliver_batch, idempotent};
 use servers::{Database, FrozenClock};
 use sqlx::postgres::PgListener;
 use sqlx::{Executor as _, MySqlPool, MySqlTransaction, PgPool, PgTransaction};
 
-fn values<T>(results: sqlx::Result<Vec<sqlx::Result<Outcome<T>>>>) -> Vec<T> {
+fn values<T>(results: sqlx::Result<BatchResults<sqlx::Result<Outcome<T>>>>) -> Vec<T> {
     results.unwrap().into_iter().map(value).collect()
 }
 

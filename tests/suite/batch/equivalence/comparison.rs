@@ -73,7 +73,7 @@ impl Shop {
         } else {
             Box::pin(deliver_batch(&self.world.pool, claims, handler)).await
         };
-        results.unwrap_or_else(|error| panic!("the whole batch failed: {error}\n{}", list(messages)))
+        results.unwrap_or_else(|error| panic!("the whole batch failed: {error}\n{}", list(messages))).into()
     }
 
     pub(super) async fn effects_of(&self, key: &str) -> i64 {

@@ -148,7 +148,7 @@ async fn the_rules_hold_with_join_even_if_the_caller_commits_after_an_error() {
 #[tokio::test]
 async fn the_rules_hold_with_batch() {
     let world = World::new().await;
-    let book = async |entry| book_entries(&world.pool, 7, &[entry, entry]).await.unwrap().remove(0);
+    let book = async |entry| Vec::from(book_entries(&world.pool, 7, &[entry, entry]).await.unwrap()).remove(0);
     assert_rules(&world, "tests.book_entry", book).await;
 }
 

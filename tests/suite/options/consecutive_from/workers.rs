@@ -186,7 +186,7 @@ async fn work(pool: &Pool<Db>) {
         let mut entries: Vec<Entry> = serde_json::from_str(&line.unwrap()).unwrap();
         let results = match &entries[..] {
             [entry] => Ok(vec![count_entry(pool, entry).await]),
-            _ => count_entries(pool, &entries).await,
+            _ => count_entries(pool, &entries).await.map(Vec::from),
         };
         if let Ok(results) = results.map_err(assert_retryable) {
             let mut results = results.into_iter();

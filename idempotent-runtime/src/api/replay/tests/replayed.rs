@@ -67,6 +67,17 @@ fn an_alias_even_beside_a_removed_field() {
     assert_replayed::<Reply>(r#"{"Old":{"refund":9,"removed":2}}"#);
 }
 
+#[test]
+fn a_field_that_keeps_its_stored_name() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Kept {
+        id: u8,
+        #[serde(rename = "refund")]
+        refunded: Option<u8>,
+    }
+    assert_eq!(read(OLD), Some(Kept { id: 1, refunded: Some(9) }));
+}
+
 /// Ignores and lacks members of its own JSON in every way.
 #[derive(Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(tag = "type")]
@@ -125,7 +136,7 @@ fn an_unchanged_optional_field_that_is_only_written() {
 }
 
 #[test]
-fn text_after_the_value_is_still_an_error() {
+fn text_after_the_value_is_an_error() {
     assert_eq!(read::<Receipt>(&format!("{NEW} 1")), None);
 }
 
@@ -142,6 +153,7 @@ fn the_changes_that_stay_unseen() {
     struct Flattened {
         #[serde(flatten)]
         receipt: Receipt,
+        fee: Option<u8>,
     }
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     #[serde(untagged)]
@@ -155,6 +167,7 @@ fn the_changes_that_stay_unseen() {
     }
     assert_replayed::<Omitted>(OLD);
     assert_replayed::<Flattened>(OLD);
+    assert_replayed::<Flattened>(r#"{"id":1,"refunded":9,"charge":2}"#);
     assert_replayed::<Untagged>(OLD);
     assert_replayed::<Tagged>(r#"{"type":"Paid","id":1,"refund":9}"#);
 }

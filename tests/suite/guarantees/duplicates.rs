@@ -33,7 +33,7 @@ async fn duplicates_are_logged_and_counted() {
     for _ in 0..2 {
         deliver(&world.pool, &record, async |_| -> sqlx::Result<()> { Ok(()) }).await.unwrap();
     }
-    deliver_batch(&world.pool, [Claim::new("tests.in_batch", 1)], async |_, _| -> sqlx::Result<()> { Ok(()) })
+    let _ = deliver_batch(&world.pool, [Claim::new("tests.in_batch", 1)], async |_, _| -> sqlx::Result<()> { Ok(()) })
         .await
         .unwrap();
 

@@ -57,7 +57,7 @@ async fn a_claim_is_kept_for_the_retention_in_each_unit() {
     tx.commit().await.unwrap();
     keep_hours(&world.pool, vec!["first", "3h"]).await.unwrap();
     keep_days(&world.pool, "36500d").await.unwrap();
-    keep_all_weeks(&world.pool, &["first", "2w"]).await.unwrap();
+    let _ = keep_all_weeks(&world.pool, &["first", "2w"]).await.unwrap();
 
     for (key, retention) in [
         ("default", 3_153_600_000_000),

@@ -37,7 +37,7 @@ async fn each_message_has_a_span_and_each_failure_an_event() {
         let _ = deliver(&pool, &claim("a\nb").sender("stripe"), async |_| handle(succeeds)).await;
     }
     let claims = ["first", "second"].map(|key| Claim::new("tests", key));
-    deliver_batch(&pool, claims, async |_, index| handle(index == 1)).await.unwrap();
+    let _ = deliver_batch(&pool, claims, async |_, index| handle(index == 1)).await.unwrap();
     for _ in 0..2 {
         let messages = ["second", "third", "fourth"].map(|key| (claim(key), ())).into();
         deliver_each(&pool, messages, async |_, _| handle(true)).await.unwrap();
@@ -91,7 +91,7 @@ async fn the_count_of_a_batch_is_a_signed_integer() {
     tracing_subscriber::registry().with(counts.clone()).init();
 
     let claims = ["a", "b"].map(|key| Claim::new("tests", key));
-    deliver_batch(&pool, claims, async |_, _| Ok::<_, sqlx::Error>(())).await.unwrap();
+    let _ = deliver_batch(&pool, claims, async |_, _| Ok::<_, sqlx::Error>(())).await.unwrap();
     let messages = ["c", "d", "e"].map(|key| (claim(key), ())).into();
     deliver_each(&pool, messages, async |_, _| Ok::<_, sqlx::Error>(())).await.unwrap();
     assert_eq!(*counts.0.lock().unwrap(), [2, 3]);

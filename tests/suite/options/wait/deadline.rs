@@ -105,7 +105,7 @@ async fn attempts(millis: u64, world: &World, call: Call) -> usize {
 async fn a_call_on_a_pool_tries_until_its_wait_has_passed() {
     let mut table: Vec<(u64, Call)> = vec![
         (1_250, |pool| Box::pin(async { wait_millis(pool, "held").await.map(drop) })),
-        (8_000, |pool| Box::pin(async { all_wait_seconds(pool, &["held"]).await?.remove(0).map(drop) })),
+        (8_000, |pool| Box::pin(async { Vec::from(all_wait_seconds(pool, &["held"]).await?).remove(0).map(drop) })),
         (7_000, |pool| Box::pin(async { deliver_each(pool, mixed_waits(), async |_, _| Ok(())).await.map(drop) })),
     ];
     // SQLite's default is the connection's `busy_timeout`.

@@ -8,7 +8,7 @@ use std::{env, fs};
 
 use crate::Result;
 
-const RELEASE: &str = "922b6d4";
+const RELEASE: &str = "f011b9a";
 const SOURCES: &str = env!("CARGO_MANIFEST_DIR");
 
 pub(crate) fn target_directory() -> Result<PathBuf> {

@@ -100,7 +100,7 @@ pub(crate) async fn refund_all<DB: Database>(
         Claim::new("refunds", "nested")?.fingerprint(Some((None::<u8>, cents))),
     ];
     let claims = claims.map(|claim| Ok(claim.retention(Duration::from_hours(36500 * 24))));
-    replay_batch(pool, claims, async |_, index| Ok(format!("{index}: {cents} '$$\\\0é"))).await
+    replay_batch(pool, claims, async |_, index| Ok(format!("{index}: {cents} '$$\\\0é"))).await.map(Vec::from)
 }
 
 /// Delivers every message of the fixtures, and returns the label of each outcome.

@@ -22,6 +22,7 @@ mod foreign_tables;
 mod format1;
 mod format2;
 mod format3;
+mod format4;
 mod golden;
 mod harness;
 mod hidden_tables;

@@ -4,5 +4,6 @@
 
 pub(crate) mod format2;
 pub(crate) mod format3;
+pub(crate) mod format4;
 mod snapshot;
 mod values;

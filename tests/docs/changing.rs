@@ -21,7 +21,7 @@ mod wrong_key;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use idempotent_runtime::{
-    Claim, Database, Disposition, Error, Template, UnixMillis, deliver, migrate, purge, replay, testing,
+    Claim, Database, Disposition, Error, Template, Ties, UnixMillis, deliver, migrate, purge, replay, testing,
 };
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Executor, Pool};
@@ -80,6 +80,7 @@ async fn insert_payment(tx: &mut PgTransaction<'_>, account: i64, body: &[u8]) -
 
 const PROCESSED: Outcome<()> = Outcome::Processed(());
 const DAY: u64 = 24 * 60 * 60;
+const WEEK: Duration = Duration::from_secs(7 * DAY);
 
 /// How many deliveries of one message overlap.
 const COPIES: usize = 8;
@@ -88,8 +89,9 @@ async fn run<DB: Database>(pool: &Pool<DB>, claim: Claim) -> sqlx::Result<Outcom
     deliver(pool, &claim, async |_| Ok(())).await
 }
 
+/// Builds a claim that is kept for a week.
 fn claim(consumer: &'static str, key: impl idempotent_runtime::KeyPart) -> Claim {
-    Claim::new(consumer, key).unwrap()
+    Claim::new(consumer, key).unwrap().retention(WEEK)
 }
 
 fn days_ago(days: u64) -> UnixSeconds {
@@ -152,7 +154,8 @@ async fn the_table_says_what_happens_to_earlier_messages() {
     let message = || claim("shop", "42");
     let template = |text| Template::new(text, &[&"42"]).unwrap();
     let ordered = |entity: &str| Claim::in_sequence("shop", entity, 2000).unwrap();
-    let at = |time: UnixSeconds| Claim::in_sequence("shop", "a", time).unwrap();
+    let at = |time: UnixSeconds| Claim::in_sequence("shop", "a", time).unwrap().ties(Ties::Skip);
+    let at_millis = Claim::in_sequence("shop", "a", UnixMillis(1999)).unwrap().ties(Ties::Skip);
 
     for (edit, before, after, expected) in [
         ("wait", message(), message().wait(Duration::ZERO), "duplicate"),
@@ -163,7 +166,7 @@ async fn the_table_says_what_happens_to_earlier_messages() {
         ("the key's template", message(), claim("shop", template("order:{id}")), "processed"),
         ("a sender", message(), message().sender("stripe"), "processed"),
         ("a sequence for the key", message(), ordered("a"), "processed"),
-        ("another timestamp", at(UnixSeconds(2)), Claim::in_sequence("shop", "a", UnixMillis(1999)).unwrap(), "stale"),
+        ("another timestamp", at(UnixSeconds(2)), at_millis, "stale"),
         ("an older timestamp for an integer", ordered("a"), at(UnixSeconds(1000)), "processed"),
         ("a newer integer for a timestamp", at(UnixSeconds(1000)), ordered("a"), "stale"),
         ("the entity", ordered("a"), ordered("order-a"), "processed"),
@@ -321,7 +324,7 @@ where
     execute(&pool, &recipes.convert_entities).await;
     for (second, expected) in [(1999, Outcome::Stale), (2001, PROCESSED)] {
         let entity = Template::new("order:{event.order}", &[&"7"]).unwrap();
-        let message = Claim::in_sequence("shop.orders", entity, UnixSeconds(second)).unwrap();
+        let message = Claim::in_sequence("shop.orders", entity, UnixSeconds(second)).unwrap().ties(Ties::Skip);
         assert_eq!(run(&pool, message).await.unwrap(), expected);
     }
 
@@ -342,7 +345,7 @@ where
     execute(&pool, &recipes.delete_claims).await;
     execute(&pool, &recipes.move_back).await;
 
-    run(&pool, Claim::in_sequence("ledger.book", "7", UnixSeconds(2000)).unwrap()).await.unwrap();
+    run(&pool, Claim::in_sequence("ledger.book", "7", UnixSeconds(2000)).unwrap().ties(Ties::Skip)).await.unwrap();
     execute(&pool, &recipes.delete_positions).await;
 
     execute(&pool, "CREATE TABLE accounts (id int)").await;

@@ -1,5 +1,7 @@
 //! The `REVOKE` for roles that get rights on new tables through default privileges, as they can on Supabase.
 
+use std::time::Duration;
+
 use idempotent_runtime::{Claim, Outcome, migrate, replay};
 use sqlx::{AssertSqlSafe, Executor as _};
 
@@ -15,7 +17,7 @@ async fn run_as(db: &Fixture, role: &str, statement: &str) -> sqlx::Result<u64> 
 }
 
 async fn pay(db: &Fixture, number: i64, response: &str) -> Outcome<String> {
-    let claim = Claim::new("api.pay", number).unwrap().sequence("account", number);
+    let claim = Claim::new("api.pay", number).unwrap().retention(Duration::from_hours(24)).sequence("account", number);
     replay(&db.app, &claim, async |_| Ok::<_, sqlx::Error>(response.to_owned())).await.unwrap()
 }
 
@@ -42,10 +44,10 @@ async fn the_revoke_closes_both_tables_and_the_service_still_works() {
         ("UPDATE processed_messages SET value = NULL", 1),
         ("DELETE FROM processed_messages", 1),
         ("TRUNCATE processed_messages", 0),
-        ("SELECT FROM processed_messages_positions", 1),
+        ("SELECT FROM processed_messages_positions WHERE consumer <> ''", 1),
         ("INSERT INTO processed_messages_positions VALUES ('a', '', 'b', 1, now(), 0)", 1),
-        ("UPDATE processed_messages_positions SET number = 0", 1),
-        ("DELETE FROM processed_messages_positions", 1),
+        ("UPDATE processed_messages_positions SET number = 0 WHERE consumer <> ''", 1),
+        ("DELETE FROM processed_messages_positions WHERE consumer <> ''", 1),
         ("TRUNCATE processed_messages_positions", 0),
     ];
     for role in ROLES {

@@ -11,8 +11,10 @@ mod other_rows;
 mod renamed_charges;
 pub(crate) mod rerun;
 mod rerun_joined;
+mod shorten;
 mod silent_server;
 mod tenant_in_both_sets;
+mod wrong_unit;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
@@ -36,6 +38,8 @@ async fn postgres() {
     convert::check(&db.app).await;
     other_rows::check_pasted_keys(&db.app).await;
     other_rows::check_positions_of_two_senders(&db.app).await;
+    shorten::check(&db.app).await;
+    wrong_unit::check(&db.app).await;
 }
 
 #[tokio::test]
@@ -56,6 +60,8 @@ async fn mariadb() {
     convert::check(&app).await;
     other_rows::check_pasted_keys(&app).await;
     other_rows::check_positions_of_two_senders(&app).await;
+    shorten::check(&app).await;
+    wrong_unit::check(&app).await;
 }
 
 #[tokio::test]
@@ -69,6 +75,8 @@ async fn sqlite() {
     convert::check(&pool).await;
     other_rows::check_pasted_keys(&pool).await;
     other_rows::check_positions_of_two_senders(&pool).await;
+    shorten::check(&pool).await;
+    wrong_unit::check(&pool).await;
 
     let columns = "SELECT name FROM pragma_table_info('processed_messages')
                    UNION SELECT name FROM pragma_table_info('processed_messages_positions')";
@@ -204,7 +212,7 @@ async fn raising_the_retention_runs_an_expired_message_a_second_time() {
     const DAY: Duration = Duration::from_hours(24);
     let db = Fixture::new().await;
     let created = SystemTime::now() - 10 * DAY;
-    let claim = Claim::new("billing.expired", "evt_1").unwrap();
+    let claim = Claim::new("billing.expired", "evt_1").unwrap().retention(7 * DAY);
     let pay = async |claim: Claim| {
         let insert = "INSERT INTO payments (cents) VALUES (500)";
         idempotent_runtime::deliver(&db.app, &claim, async |tx| tx.execute(insert).await.map(drop)).await

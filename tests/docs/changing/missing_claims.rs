@@ -12,7 +12,7 @@ use crate::moving::imports;
 
 const PAY: &str = "INSERT INTO payments (cents) VALUES (1)";
 
-/// Returns the claim that the guide's import of ids stores, with the default retention.
+/// Returns the claim that the guide's import of ids stores, with a retention of a week.
 fn order(id: &str) -> Claim {
     claim("shop.fulfil", Template::new("order-{id}", &[&id]).unwrap()).sender("storefront")
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, Error, UnixSeconds, deliver, idempotent, join};
+use idempotent_runtime::{Claim, Error, Ties, UnixSeconds, deliver, idempotent, join};
 use sqlx::PgTransaction;
 
 use super::{DAY, PROCESSED, Recipes, claim, days_ago, run};
@@ -19,10 +19,14 @@ async fn project(tx: &mut PgTransaction<'_>, partition: i32, offset: i64, cents:
 async fn a_rebuild_with_a_raised_retention_runs_old_events_and_rejects_a_future_one() {
     let db = Fixture::new().await;
     let event = |id: &str, time: UnixSeconds| {
-        claim("reports.balances", id).sequence(7, time).occurred_at(time).retention(Duration::from_secs(400 * DAY))
+        claim("reports.balances", id)
+            .sequence(7, time)
+            .ties(Ties::Skip)
+            .occurred_at(time)
+            .retention(Duration::from_secs(400 * DAY))
     };
     assert_eq!(run(&db.app, event("old", days_ago(365))).await.unwrap(), PROCESSED);
-    let error = run(&db.app, event("milliseconds", UnixSeconds(days_ago(100).0 * 1000))).await.unwrap_err();
+    let error = run(&db.app, event("future", UnixSeconds(days_ago(100).0 * 10))).await.unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::FutureTimestamp { .. })), "{error}");
     assert_eq!(run(&db.app, event("later", days_ago(1))).await.unwrap(), PROCESSED);
 }

@@ -22,7 +22,9 @@ async fn versions_are_stale_until_the_timestamp_positions_are_replaced() {
     };
     for (ledger, applied) in ledgers {
         for consumer in ["ledger.book", "other"] {
-            run(&db.app, Claim::in_sequence(consumer, ledger, second(applied)).unwrap()).await.unwrap();
+            run(&db.app, Claim::in_sequence(consumer, ledger, second(applied)).unwrap().ties(Ties::Skip))
+                .await
+                .unwrap();
         }
         assert_eq!(new_handler(ledger, applied + 1).await, Outcome::Stale);
     }
@@ -45,7 +47,7 @@ async fn with_ties_the_latest_message_runs_again_unless_its_key_is_imported() {
     for entity in ["imported", "forgotten"] {
         for time in [1, 2] {
             let claim = Claim::in_sequence("shop.fulfil", entity, second(time)).unwrap().sender("storefront");
-            assert_eq!(run(&db.app, claim).await.unwrap(), PROCESSED);
+            assert_eq!(run(&db.app, claim.ties(Ties::Skip)).await.unwrap(), PROCESSED);
         }
     }
 
@@ -75,7 +77,7 @@ async fn without_a_key_a_failed_message_is_settled_after_the_positions_are_conve
     let recipes = Recipes::read();
     let old = |number| Claim::in_sequence("shop.orders", "7", START + number).unwrap();
     let new_unit: fn(i64) -> Claim =
-        |number| Claim::in_sequence("shop.orders", "7", UnixMillis(START + number)).unwrap();
+        |number| Claim::in_sequence("shop.orders", "7", UnixMillis(START + number)).unwrap().ties(Ties::Skip);
     let new_entity: fn(i64) -> Claim = |number| {
         Claim::in_sequence("shop.orders", Template::new("order:{order}", &[&"7"]).unwrap(), START + number).unwrap()
     };

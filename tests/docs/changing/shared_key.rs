@@ -11,7 +11,7 @@ use crate::fixture::Fixture;
 
 const CENTURY: Duration = Duration::from_secs(36_500 * DAY);
 
-/// Returns a claim of the deployed handler, with the default retention of seven days.
+/// Returns a claim of the deployed handler, with a retention of seven days.
 fn handler(key: impl KeyPart) -> Claim {
     claim("shop.fulfil", key)
 }

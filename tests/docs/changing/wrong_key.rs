@@ -105,7 +105,7 @@ async fn undone_messages_run_again_behind_one_that_has_expired() {
     replace_claims(&db).await;
     db.execute(&Recipes::read().move_back).await;
 
-    assert_expired(fulfil(&db, numbered(claim(&3), 3).occurred_at(days_ago(365)), 3).await);
+    assert_expired(fulfil(&db, numbered(claim(&3), 3).retention(super::WEEK).occurred_at(days_ago(365)), 3).await);
     db.execute("INSERT INTO payments (cents) VALUES (3)").await;
     let error = fulfil(&db, numbered(claim(&4), 4), 4).await.unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::SequenceGap { .. })), "{error}");

@@ -36,7 +36,9 @@ impl Kind {
         match self {
             Self::Key => keyed,
             Self::OtherKey => Claim::new(consumer, ("order-7", message)).unwrap(),
-            Self::Dated => keyed.occurred_at(SystemTime::now() - if message == 5 { 10 * DAY } else { DAY }),
+            Self::Dated => {
+                keyed.retention(7 * DAY).occurred_at(SystemTime::now() - if message == 5 { 10 * DAY } else { DAY })
+            }
             Self::Sequence => numbered("order-7"),
             Self::KeyAndSequence => keyed.sequence("order-7", message),
             Self::RunsTies => keyed.sequence("order-7", message).ties(Ties::Run),

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use idempotent_runtime::{Claim, Database, Outcome, deliver, position_of};
+use idempotent_runtime::{Claim, Database, Outcome, Ties, deliver, position_of};
 use sqlx::{AssertSqlSafe, Executor, Pool};
 
 use super::{NEW, OLD};
@@ -30,7 +30,7 @@ where
         .await;
     };
     let send = async |claim: sqlx::Result<Claim>| {
-        deliver(pool, &claim.unwrap(), async |_| Ok::<_, sqlx::Error>(())).await.unwrap()
+        deliver(pool, &claim.unwrap().ties(Ties::Skip), async |_| Ok::<_, sqlx::Error>(())).await.unwrap()
     };
 
     // The statement truncates as the library does, can be repeated, and leaves other positions alone.

@@ -1,15 +1,19 @@
 //! The upgrade step for an entity whose position was lowered or deleted, and whose claims have been purged.
 
+use std::time::Duration;
+
 use futures_util::future::join_all;
 use idempotent_runtime::{Claim, Error, Outcome, deliver};
 
 use crate::fixture::{Fixture, recipe};
 
+const WEEK: Duration = Duration::from_hours(7 * 24);
+
 /// The producer has sent `c` again as number 4.
 const HISTORY: [(&str, i64); 4] = [("a", 1), ("b", 2), ("c", 3), ("c", 4)];
 
 async fn book(db: &Fixture, key: &str, number: i64) -> sqlx::Result<Outcome<()>> {
-    let claim = Claim::new("ledger.book", key)?.sequence(7, number).consecutive_from(1);
+    let claim = Claim::new("ledger.book", key)?.retention(WEEK).sequence(7, number).consecutive_from(1);
     let insert = sqlx::query("INSERT INTO invoices (order_id) VALUES ($1)").bind(key);
     deliver(&db.app, &claim, async |tx| insert.execute(&mut **tx).await.map(drop)).await
 }

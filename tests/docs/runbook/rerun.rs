@@ -55,7 +55,8 @@ where
     usize: ColumnIndex<DB::Row>,
 {
     fn claim(&self, number: i64) -> Claim {
-        let keyed = Claim::new(CONSUMER, format!("evt_{number}")).unwrap().fingerprint(number);
+        let keyed = Claim::new(CONSUMER, format!("evt_{number}")).unwrap();
+        let keyed = if matches!(self.call, Call::Each) { keyed } else { keyed.fingerprint(number) };
         let keyless = Claim::in_sequence(CONSUMER, "order-7", number).unwrap();
         let claim = match self.kind {
             Kind::Key => keyed,
@@ -224,7 +225,14 @@ where
     assert_eq!(send(&claim).await.unwrap(), Outcome::Stale);
 
     pool.execute(AssertSqlSafe(move_back)).await.unwrap();
-    let error = send(&claim.clone().occurred_at(SystemTime::now() - Duration::from_hours(8 * 24))).await.unwrap_err();
+    let error = send(
+        &claim
+            .clone()
+            .retention(Duration::from_hours(7 * 24))
+            .occurred_at(SystemTime::now() - Duration::from_hours(8 * 24)),
+    )
+    .await
+    .unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::Expired { .. })), "{error}");
     assert_eq!(send(&claim).await.unwrap(), Outcome::Processed(()));
 }

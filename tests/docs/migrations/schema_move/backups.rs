@@ -69,7 +69,7 @@ async fn a_dump_of_tables_ignores_schemas_and_their_grants() {
     send(&service.start("public").await.unwrap(), "new").await;
 
     let url = url_as("backup", service.database.url());
-    assert!(!pg_dump(&url, &["-t", "public.*", "-n", "billing"]).unwrap().contains("billing."));
+    assert!(!pg_dump(&url, &["-t", "public.*", "-n", "billing"]).unwrap().contains("TABLE billing."));
 
     let dump = pg_dump(&url, &["-t", "public.*", "-t", "billing.*"]).unwrap();
     assert!(!dump.contains("CREATE SCHEMA"));

@@ -185,37 +185,37 @@ async fn keys_are_stored_as_the_table_says() {
     }
 }
 
-#[idempotent(key = "{item}")]
+#[idempotent(key = "{item}", retention = "7d")]
 async fn announce(_tx: &mut PgTransaction<'_>, item: &str) -> sqlx::Result<()> {
     Ok(())
 }
 
-#[idempotent(key = "{item}", retention = "36500d")]
+#[idempotent(key = "{item}")]
 async fn announce_once(_tx: &mut PgTransaction<'_>, item: &str) -> sqlx::Result<()> {
     Ok(())
 }
 
 #[tokio::test]
-async fn an_item_that_a_poller_sees_daily_runs_again_unless_the_retention_outlasts_it() {
+async fn an_item_that_a_poller_sees_daily_runs_again_unless_the_handler_states_no_retention() {
     let db = Fixture::new().await;
-    let (mut by_default, mut with_long_retention) = (Vec::new(), Vec::new());
+    let (mut with_a_week, mut without_retention) = (Vec::new(), Vec::new());
     for day in 0..16 {
         purge(&db.app).await.unwrap();
-        by_default.extend(announce(&db.app, "item").await.unwrap().is_processed().then_some(day));
-        with_long_retention.extend(announce_once(&db.app, "item").await.unwrap().is_processed().then_some(day));
+        with_a_week.extend(announce(&db.app, "item").await.unwrap().is_processed().then_some(day));
+        without_retention.extend(announce_once(&db.app, "item").await.unwrap().is_processed().then_some(day));
         db.execute("UPDATE processed_messages SET expires_at = expires_at - interval '24 hours 1 minute'").await;
     }
-    assert_eq!((by_default, with_long_retention), (vec![0, 7, 14], vec![0]));
+    assert_eq!((with_a_week, without_retention), (vec![0, 7, 14], vec![0]));
 }
 
-#[idempotent(key = "invoice:{month}:{customer}", retention = "3650d")]
+#[idempotent(key = "invoice:{month}:{customer}")]
 async fn invoice_month(_tx: &mut PgTransaction<'_>, month: &str, customer: i64) -> sqlx::Result<()> {
     Ok(())
 }
 
 #[tokio::test]
 async fn a_monthly_job_that_is_rerun_years_later_is_a_duplicate() {
-    let options = r#"key = "invoice:{month}:{customer}", retention = "3650d""#;
+    let options = r#"key = "invoice:{month}:{customer}""#;
     for (name, heading) in [("keys", "Choose a key"), ("transports", "Job queues")] {
         assert!(code_spans(section(&page(name), heading)).any(|code| code == options), "{name}");
     }
@@ -226,7 +226,7 @@ async fn a_monthly_job_that_is_rerun_years_later_is_a_duplicate() {
     assert!(invoice_month(&db.app, "2026-11", 7).await.unwrap().is_duplicate());
 }
 
-#[idempotent(key = "{order.id}:{order.version}", retention = "36500d")]
+#[idempotent(key = "{order.id}:{order.version}")]
 async fn publish_version(_tx: &mut PgTransaction<'_>, order: &Version) -> sqlx::Result<()> {
     Ok(())
 }
@@ -238,7 +238,7 @@ struct Version {
 
 #[tokio::test]
 async fn a_version_that_arrives_again_years_later_is_a_duplicate() {
-    let options = r#"key = "{order.id}:{order.version}", retention = "36500d""#;
+    let options = r#"key = "{order.id}:{order.version}""#;
     assert!(code_spans(section(&page("keys"), "Choose a key")).any(|code| code == options));
 
     let db = Fixture::new().await;

@@ -139,7 +139,7 @@ pub(crate) mod imports {
 }
 
 async fn one_connection(db: &Fixture) -> PgPool {
-    let options = PoolOptions::new().max_connections(1).acquire_timeout(Duration::from_secs(5));
+    let options = PoolOptions::new().max_connections(1).acquire_timeout(std::time::Duration::from_secs(5));
     options.connect(db.database.url()).await.unwrap()
 }
 

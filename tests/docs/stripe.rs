@@ -45,9 +45,14 @@ fn claim(row: usize, event: &Event) -> Claim {
         }
     };
     let fields: Vec<_> = option("key").split(':').map(field).collect();
-    let days: u64 = option("retention").strip_suffix('d').unwrap().parse().unwrap();
     let claim = Claim::new("shop", Template::new(option("key"), &fields).unwrap()).unwrap();
-    claim.sender(option("sender")).retention(Duration::from_hours(days * 24))
+    let claim = claim.sender(option("sender"));
+    // The last row states no retention.
+    if !rest.contains("retention = ") {
+        return claim;
+    }
+    let days: u64 = option("retention").strip_suffix('d').unwrap().parse().unwrap();
+    claim.retention(Duration::from_hours(days * 24))
 }
 
 async fn handle(db: &Fixture, row: usize, event: &Event) -> Outcome<()> {

@@ -16,9 +16,9 @@ pub(crate) struct Invoice {
 
 /// Writes an invoice.
 ///
-/// The key describes the work, because a job gets a new id each time it is queued. Claims are kept for ten years, in
-/// case someone queues an old month again.
-#[idempotent(key = "invoice:{invoice.month}:{invoice.customer}", retention = "3650d")]
+/// The key describes the work, because a job gets a new id each time it is queued. There is no retention, because
+/// someone may queue an old month again.
+#[idempotent(key = "invoice:{invoice.month}:{invoice.customer}")]
 pub(crate) async fn write(tx: &mut PgTransaction<'_>, invoice: &Invoice) -> sqlx::Result<()> {
     sqlx::query("INSERT INTO invoices (month, customer) VALUES ($1, $2)")
         .bind(&invoice.month)

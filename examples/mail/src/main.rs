@@ -47,7 +47,7 @@ struct Paid {
 }
 
 /// The claim, the payment and the job commit together.
-#[idempotent(key = "{event.id}")]
+#[idempotent(key = "{event.id}", retention = "30d")]
 async fn record_payment(tx: &mut PgTransaction<'_>, event: &Paid) -> sqlx::Result<()> {
     sqlx::query("INSERT INTO payments (cents) VALUES ($1)").bind(event.cents).execute(&mut **tx).await?;
     sqlx::query("SELECT graphile_worker.add_job($1, $2::json)")

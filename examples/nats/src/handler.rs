@@ -14,8 +14,8 @@ pub(crate) struct CreditGranted {
 
 /// Adds a credit to its account, and returns the new balance.
 ///
-/// Claims are kept for the default seven days. A stream without `max_age` can redeliver later than that, and the
-/// credit would run again. Set `retention` to cover your longest outage or redrive, and `occurred_at` to reject the rest.
+/// A stream without `max_age` can redeliver at any time, so this states no retention, and the claims are kept. To purge
+/// them, set `retention` to cover your longest outage or redrive, and `occurred_at` to reject the rest.
 #[idempotent(key = "{event.id}", batch(name = "grant_credits", over = "event"))]
 pub(crate) async fn grant_credit(tx: &mut PgTransaction<'_>, event: &CreditGranted) -> sqlx::Result<i64> {
     // `fetch_one` fails if the account does not exist. That error is retried, since the account may be created later.

@@ -29,7 +29,7 @@ struct Order {
 }
 
 /// Reserves stock for an order, and returns the remaining stock.
-#[idempotent(key = "{order.id}", fingerprint = "{order.sku}/{order.quantity}", retention = "36500d")]
+#[idempotent(key = "{order.id}", fingerprint = "{order.sku}/{order.quantity}")]
 async fn reserve(tx: &mut PgTransaction<'_>, order: &Order) -> Result<i64, adapter::Error> {
     let db = adapter::Connection::new(tx);
     let quantity = i64::from(order.quantity.get());

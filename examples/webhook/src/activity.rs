@@ -22,7 +22,7 @@ struct User {
 }
 
 /// Counts an event for the user who caused it, if any.
-#[idempotent(key = "{delivery.id}", sender = "github")]
+#[idempotent(key = "{delivery.id}", sender = "github", retention = "30d")]
 pub(crate) async fn count_event(tx: &mut PgTransaction<'_>, delivery: &Delivery) -> sqlx::Result<()> {
     let event = serde_json::from_str::<Event>(&delivery.payload).map_err(dead_letter)?;
     let Some(login) = event.sender.and_then(|user| user.login) else { return Ok(()) };

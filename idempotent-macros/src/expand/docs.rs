@@ -33,7 +33,7 @@ pub(super) fn batch_function(handler: &Ident, options: &Options, batch: &Batch) 
          order. A message whose result is `Ok` can be acknowledged, whatever its {outcome}. The body \
          may run more than once for a message, but only one run commits.\n\n\
          # Errors\n\n\
-         **Check every result in the `Vec`: `?` alone discards the messages' errors.** It handles only the outer `Err`, \
+         **Check every result: `?` alone discards the messages' errors.** It handles only the outer `Err`, \
          which means that the database failed and that all messages must be redelivered.\n\n\
          A message that fails gets its own `Err`, and the others commit. {disposition} says whether to retry it."
     );

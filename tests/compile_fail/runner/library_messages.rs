@@ -21,6 +21,7 @@ const COMPILERS_OWN: &[&str] = &[
     "the usage of",
     "this error originates",
     "unexpected token",
+    "unused `",
     "unused variable",
     "variable does not need",
 ];

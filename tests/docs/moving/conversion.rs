@@ -1,7 +1,6 @@
 //! Compares the page's handler before its conversion, after it, and during a switch without downtime.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use idempotent_runtime::{Claim, Outcome, deliver, deliver_batch, replay};
@@ -83,7 +82,7 @@ mod after {
 }
 
 fn claim(id: &str) -> sqlx::Result<Claim> {
-    Ok(Claim::new("tests-docs.move_money", id)?.retention(Duration::from_hours(36_500 * 24)))
+    Ok(Claim::new("tests-docs.move_money", id)?)
 }
 
 /// Step 2 of the switch.

@@ -34,7 +34,7 @@ enum PaymentError {
     Delivery(#[from] sqlx::Error),
 }
 
-#[idempotent(key = "{order}", retention = "36500d")]
+#[idempotent(key = "{order}")]
 async fn book_pending_order(tx: &mut PgTransaction<'_>, order: &str) -> Result<(), PaymentError> {
     if !mark_paid(tx, order).await? {
         // The old code committed here, but without having written anything.

@@ -62,7 +62,7 @@ async fn answer(pool: &PgPool, event: &Event, result: sqlx::Result<Outcome<()>>)
     }
 }
 
-#[idempotent(key = "{event.id}", retention = "36500d", wait = "5m")]
+#[idempotent(key = "{event.id}", wait = "5m")]
 async fn pay_stored_event(tx: &mut PgTransaction<'_>, event: &Event) -> sqlx::Result<()> {
     pay(tx, event).await
 }
@@ -73,7 +73,7 @@ async fn after(pool: &PgPool, event: &Event) -> sqlx::Result<&'static str> {
     answer(pool, event, pay_stored_event(pool, event).await).await
 }
 
-#[idempotent(key = "{event.id}", retention = "36500d")]
+#[idempotent(key = "{event.id}")]
 async fn store_and_pay_event(tx: &mut PgTransaction<'_>, event: &Event) -> sqlx::Result<()> {
     store(tx, event).await?;
     pay(tx, event).await

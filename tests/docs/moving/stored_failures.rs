@@ -33,12 +33,12 @@ async fn book_with_old_check(pool: &PgPool, id: i64) -> sqlx::Result<()> {
     tx.commit().await
 }
 
-#[idempotent(key = "{id}", retention = "36500d", wait = "5m")]
-async fn book_with_both_options(tx: &mut PgTransaction<'_>, id: i64) -> sqlx::Result<()> {
+#[idempotent(key = "{id}", wait = "5m")]
+async fn book_with_a_long_wait(tx: &mut PgTransaction<'_>, id: i64) -> sqlx::Result<()> {
     book(tx, id).await
 }
 
-#[idempotent(key = "{id}", retention = "36500d")]
+#[idempotent(key = "{id}")]
 async fn book_with_default_wait(tx: &mut PgTransaction<'_>, id: i64) -> sqlx::Result<()> {
     book(tx, id).await
 }
@@ -129,7 +129,7 @@ async fn observe<T>(first_copy: FirstCopy, handler: impl AsyncFn(&PgPool, i64) -
 async fn slow_work_is_booked_once_and_leaves_no_failure_mark() {
     let (old, converted) = tokio::join!(
         observe(FirstCopy::IsSlow, book_with_old_check),
-        observe(FirstCopy::IsSlow, book_with_both_options),
+        observe(FirstCopy::IsSlow, book_with_a_long_wait),
     );
     assert_eq!(converted, Observation { failure_marks: 0, booked_once: EVENTS, booked_twice: 0 });
     assert_eq!(converted, old);
@@ -137,7 +137,7 @@ async fn slow_work_is_booked_once_and_leaves_no_failure_mark() {
 
 #[tokio::test]
 async fn an_event_whose_first_copy_fails_is_booked_once() {
-    let converted = observe(FirstCopy::Fails, book_with_both_options).await;
+    let converted = observe(FirstCopy::Fails, book_with_a_long_wait).await;
     assert_eq!(converted, Observation { failure_marks: EVENTS, booked_once: EVENTS, booked_twice: 0 });
     assert_eq!(converted, observe(FirstCopy::Fails, book_with_old_check).await);
 }

@@ -1,7 +1,5 @@
 //! Trying again after the other service has refused, and has stored that answer under the key.
 
-use std::time::Duration;
-
 use futures_util::future::join_all;
 use idempotent_runtime::{Claim, Template, deliver, idempotent};
 use sqlx::PgTransaction;
@@ -27,7 +25,7 @@ async fn a_count_of_deliveries_in_the_purpose_pays_twice_after_a_lost_reply() {
     assert_eq!(api.charges(), ["7", "7"]);
 }
 
-#[idempotent(key = "{order}:{refusals}", retention = "36500d")]
+#[idempotent(key = "{order}:{refusals}")]
 async fn try_to_charge(
     tx: &mut PgTransaction<'_>,
     #[claim] claim: &Claim,
@@ -58,7 +56,7 @@ async fn charge_or_count_refusal(
 
 #[tokio::test]
 async fn a_new_try_after_a_refusal_charges_once() {
-    let options = r#"key = "{order}:{refusals}", retention = "36500d""#;
+    let options = r#"key = "{order}:{refusals}""#;
     assert!(code_spans(&page("services")).any(|code| code == options));
 
     for loses_replies in [false, true] {
@@ -107,7 +105,7 @@ async fn deployed_service() -> (Fixture, PaymentApi) {
 /// The claim of `charge_order` with its new key. The attribute cannot make it, because the old version has the name.
 fn new_claim(order: &str, refusals: i32) -> Claim {
     let key = Template::new("{order}:{refusals}", &[&order, &refusals]).unwrap();
-    Claim::new("tests-docs.charge_order", key).unwrap().retention(Duration::from_hours(36_500 * 24))
+    Claim::new("tests-docs.charge_order", key).unwrap()
 }
 
 /// Redelivers each old message and sends a try with each order's count, four times each and all at once.

@@ -82,7 +82,7 @@ mod after {
 }
 
 fn claim(id: &str) -> sqlx::Result<Claim> {
-    Ok(Claim::new("tests-docs.move_money", id)?)
+    Claim::new("tests-docs.move_money", id)
 }
 
 /// Step 2 of the switch.

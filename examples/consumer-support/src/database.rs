@@ -12,7 +12,7 @@ use crate::timeout::with_database_timeout;
 /// Shorter than sqlx's 30 seconds, so that an outage is logged promptly and does not hold up a shutdown.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Connects to `DATABASE_URL`, creates the library's tables, runs `schema`, and starts purging expired claims.
+/// Connects to `DATABASE_URL`, creates the library's tables, and runs `schema`.
 ///
 /// # Errors
 ///
@@ -23,7 +23,6 @@ pub async fn open_database(schema: &'static str) -> anyhow::Result<PgPool> {
     let pool = options.connect(&url).await.context("cannot connect to DATABASE_URL")?;
     idempotent_runtime::migrate(&pool).await?;
     with_database_timeout(create_tables(&pool, schema)).await.context("cannot create the tables")?;
-    tokio::spawn(idempotent_runtime::purge_every(pool.clone(), Duration::from_hours(1)));
     Ok(pool)
 }
 

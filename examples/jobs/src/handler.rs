@@ -16,8 +16,8 @@ pub(crate) struct Invoice {
 
 /// Writes an invoice.
 ///
-/// The key describes the work, because a job gets a new id each time it is queued. There is no retention, because
-/// someone may queue an old month again.
+/// The key describes the work, because a job gets a new id each time it is queued. There is no `retention`, because
+/// someone can queue an old month again at any time.
 #[idempotent(key = "invoice:{invoice.month}:{invoice.customer}")]
 pub(crate) async fn write(tx: &mut PgTransaction<'_>, invoice: &Invoice) -> sqlx::Result<()> {
     sqlx::query("INSERT INTO invoices (month, customer) VALUES ($1, $2)")

@@ -123,6 +123,6 @@ mod tests {
         assert!(error.contains("its server has changed"), "{error}");
         let error = advance_to(6).await.unwrap_err().to_string();
         assert!(error.contains("partition 0 has gone back from 5 to -1"), "{error}");
-        assert_eq!(new.number("SELECT count(*) FROM processed_messages_positions").await, 0);
+        assert_eq!(new.number("SELECT count(*) FROM processed_messages_positions WHERE consumer <> ''").await, 0);
     }
 }

@@ -43,7 +43,7 @@ struct CreditGranted {
 /// Adds a credit to its account.
 ///
 /// The offset identifies the record. If the producer can publish an event twice, call a second handler from here,
-/// with `join`, the event's id as its `key`, and `retention = "30d"`.
+/// with `join`, the event's id as its `key`, and `retention = "30d"`, and spawn `purge_every`.
 #[idempotent(
     consumer = "billing.credits",
     sequence(entity = "credits/{record.partition}", number = "record.offset"),

@@ -9,6 +9,8 @@
 //! curl localhost:3000/webhook --json '{"id": "evt_1", "email": "ada@example.com", "cents": 500}'
 //! ```
 //!
+//! The handler's retention suits a provider that can resend an event for a month. Check how long yours can.
+//!
 //! It does not authenticate requests: verify your provider's signature before exposing it.
 
 use std::env;
@@ -47,7 +49,7 @@ struct Paid {
 }
 
 /// The claim, the payment and the job commit together.
-#[idempotent(key = "{event.id}", retention = "30d")]
+#[idempotent(key = "{event.id}", retention = "45d")]
 async fn record_payment(tx: &mut PgTransaction<'_>, event: &Paid) -> sqlx::Result<()> {
     sqlx::query("INSERT INTO payments (cents) VALUES ($1)").bind(event.cents).execute(&mut **tx).await?;
     sqlx::query("SELECT graphile_worker.add_job($1, $2::json)")

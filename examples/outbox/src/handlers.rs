@@ -1,4 +1,7 @@
 //! The two halves of a transfer.
+//!
+//! Neither states a `retention`, because the stream keeps a message without limit, and a redrive can come at any time.
+//! Even a deposit whose sender saw a timeout may have arrived.
 
 use anyhow::Context as _;
 use idempotent_runtime::{Outcome, dead_letter, idempotent};
@@ -28,7 +31,7 @@ pub(crate) async fn dispatch(bank: &Bank, subject: &str, payload: &[u8]) -> anyh
 }
 
 /// Debits the balance, and adds a deposit to the outbox. The claim, the debit and the deposit commit together.
-#[idempotent(key = "{payment.id}", retention = "90d")]
+#[idempotent(key = "{payment.id}")]
 async fn pay(tx: &mut PgTransaction<'_>, bank: &Bank, payment: &Payment) -> anyhow::Result<()> {
     if !BANKS.contains(&payment.to.as_str()) {
         return Err(dead_letter(format!("unknown bank {:?}", payment.to)).into());
@@ -45,9 +48,7 @@ async fn pay(tx: &mut PgTransaction<'_>, bank: &Bank, payment: &Payment) -> anyh
 }
 
 /// Credits a deposit from the other bank.
-///
-/// A deposit can arrive although its sender saw a timeout, so the claim must be kept until any redrive is done.
-#[idempotent(key = "{deposit.id}", consumer = "outbox.take", retention = "90d")]
+#[idempotent(key = "{deposit.id}", consumer = "outbox.take")]
 async fn credit(tx: &mut PgTransaction<'_>, deposit: &Deposit) -> anyhow::Result<()> {
     if deposit.cents < 0 {
         return Err(dead_letter("`cents` must not be negative").into());

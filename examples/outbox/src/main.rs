@@ -26,7 +26,6 @@ mod handlers;
 mod outbox;
 
 use std::env;
-use std::time::Duration;
 
 use consumer_support::run_until_shutdown;
 use graphile_worker::{Cron, TaskHandler as _, WorkerOptions};
@@ -56,7 +55,6 @@ async fn serve(bank: &Bank) -> anyhow::Result<()> {
     // The consumer retries forever, so report a configuration error before starting it.
     consumer::create(bank).await?;
     outbox::enqueue_missing_jobs(bank).await?;
-    tokio::spawn(idempotent_runtime::purge_every(bank.pool.clone(), Duration::from_hours(1)));
 
     let define_jobs = |options: WorkerOptions| {
         options

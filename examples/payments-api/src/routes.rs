@@ -68,6 +68,8 @@ async fn post_payment(
 }
 
 /// Makes the payment and builds the response. `Ok` is stored for replay; `Err` rolls back and leaves the key unused.
+///
+/// Without a retention, the stored responses would stay for good. It must outlast the clients' retries.
 #[idempotent(
     key = "{request.key}",
     sender = "{request.account}",

@@ -21,6 +21,8 @@ mod consumer;
 mod handler;
 mod queue;
 
+use std::time::Duration;
+
 use anyhow::Context as _;
 use consumer_support::{RetryPolicy, load_timeout, open_database, required_setting, run_until_shutdown};
 
@@ -38,6 +40,7 @@ async fn main() -> anyhow::Result<()> {
     let policy = RetryPolicy::from_env(DEFAULT_MAX_ATTEMPTS)?;
     load_timeout()?;
     let pool = open_database(handler::SCHEMA).await?;
+    tokio::spawn(idempotent_runtime::purge_every(pool.clone(), Duration::from_hours(1)));
     let queue = Queue::open(client::client(&endpoint), url).await.context("cannot open QUEUE_URL")?;
     run_until_shutdown(async |shutdown| Consumer { queue, pool, policy, shutdown }.run().await).await
 }

@@ -22,6 +22,8 @@ struct User {
 }
 
 /// Counts an event for the user who caused it, if any.
+///
+/// GitHub redelivers for three days. The rest of the retention is for the time that a copy may wait in the inbox.
 #[idempotent(key = "{delivery.id}", sender = "github", retention = "30d")]
 pub(crate) async fn count_event(tx: &mut PgTransaction<'_>, delivery: &Delivery) -> sqlx::Result<()> {
     let event = serde_json::from_str::<Event>(&delivery.payload).map_err(dead_letter)?;

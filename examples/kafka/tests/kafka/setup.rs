@@ -16,7 +16,7 @@ pub(crate) const READY: &str = "waiting for records";
 pub(crate) const CREDIT: &str = r#"{"account":"one","cents":1}"#;
 pub(crate) const EFFECTS: &str = "SELECT sum(cents) FROM accounts";
 pub(crate) const DEAD_LETTERS: &str = "SELECT count(*) FROM dead_letters";
-pub(crate) const RECORDS_DONE: &str = "SELECT sum(number + 1) FROM processed_messages_positions";
+pub(crate) const RECORDS_DONE: &str = "SELECT sum(number + 1) FROM processed_messages_positions WHERE consumer <> ''";
 
 pub(crate) struct Setup {
     pub(crate) database: PostgresFixture,

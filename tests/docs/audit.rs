@@ -173,7 +173,8 @@ async fn sqlite_runs_the_pages_statements() {
 fn the_expansion_is_the_snapshot_except_where_a_comment_stands() {
     let normalize = |code: &str| {
         let code: String = code.split_whitespace().collect();
-        code.replace("::idempotent_runtime::", "").replace("__private::", "").replace(",)", ")")
+        let code = code.replace("::idempotent_runtime::", "").replace("__private::", "");
+        code.replace("::core::option::Option::", "").replace(",)", ")")
     };
     let page = read("docs/audit.md");
     let [handler, expansion] = code_blocks(&page, "rust")[..] else { panic!("expected two Rust blocks") };

@@ -14,11 +14,34 @@ async fn keyed_by_json_text(_tx: &mut PgTransaction<'_>, event: &Value) -> sqlx:
     Ok(())
 }
 
+#[idempotent(key = "{id}", sender = r#"{event["tenant"].to_string()}"#)]
+async fn sent_by_json_text(_tx: &mut PgTransaction<'_>, id: &str, event: &Value) -> sqlx::Result<()> {
+    Ok(())
+}
+
+#[idempotent(key = "{id}", sender = r#"{event["tenant"]}"#)]
+async fn sent_by_json(_tx: &mut PgTransaction<'_>, id: &str, event: &Value) -> sqlx::Result<()> {
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_json_sender_must_be_a_string_or_an_integer() {
+    let pool = sqlx::PgPool::connect_lazy(&format!("postgres://app@127.0.0.1:{}/app", servers::free_port())).unwrap();
+    for tenant in [json!(null), json!(""), json!(true), json!(1.5), json!({ "id": 1 })] {
+        let error = sent_by_json(&pool, "evt_1", &json!({ "tenant": tenant })).await.unwrap_err();
+        assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{tenant}: {error}");
+    }
+}
+
 #[tokio::test]
 async fn to_string_hides_a_missing_id_only_outside_the_template() {
     let pool = sqlx::PgPool::connect_lazy(&format!("postgres://app@127.0.0.1:{}/app", servers::free_port())).unwrap();
     for event in [json!({}), json!({ "id": null }), json!({ "id": "" })] {
         let error = keyed_by_json_text(&pool, &event).await.unwrap_err();
+        assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+    }
+    for event in [json!({}), json!({ "tenant": null }), json!({ "tenant": "" })] {
+        let error = sent_by_json_text(&pool, "evt_1", &event).await.unwrap_err();
         assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
     }
     Claim::new("converted", json!({})["id"].to_string()).expect("the text `null` is a valid key");
@@ -222,7 +245,7 @@ async fn a_monthly_job_that_is_rerun_years_later_is_a_duplicate() {
 
     let db = Fixture::new().await;
     assert!(invoice_month(&db.app, "2026-11", 7).await.unwrap().is_processed());
-    db.purge_after_days(3649).await;
+    db.purge_after_days(36_499).await;
     assert!(invoice_month(&db.app, "2026-11", 7).await.unwrap().is_duplicate());
 }
 

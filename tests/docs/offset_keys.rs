@@ -51,7 +51,8 @@ async fn the_steps_for_a_recreated_topic_skip_nothing_and_leave_other_topics_alo
         read(&db, &key, topic, 0..3).await;
     }
     db.execute(&reset.replace("orders", TOPICS[0])).await;
-    assert_eq!((db.count("processed_messages_positions").await, db.count("processed_messages").await), (2, 6));
+    let positions = db.count("processed_messages_positions WHERE consumer <> ''").await;
+    assert_eq!((positions, db.count("processed_messages").await), (2, 6));
 
     read(&db, &key, TOPICS[0], 0..5).await;
     assert_eq!(db.count("payments").await, 3 * 3 + 5, "{key}");

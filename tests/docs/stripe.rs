@@ -29,11 +29,13 @@ fn payment(id: &'static str, kind: &'static str, object: &'static str, order: &'
     Event { id, kind, object, order: Some(order), effect: order }
 }
 
-/// Builds the claim from the first options that the page gives after the start of `row`.
+/// Builds the claim from the first options that the page gives after the start of `row`. Only the row
+/// itself can state a retention.
 fn claim(row: usize, event: &Event) -> Claim {
     let page = page("keys");
     let lines = section(&page, "Stripe").lines();
-    let rest: String = lines.skip_while(|line| !line.starts_with("|---")).skip(1 + row).collect();
+    let lines: Vec<_> = lines.skip_while(|line| !line.starts_with("|---")).skip(1 + row).collect();
+    let rest = lines.concat();
     let option = |name: &str| rest.split_once(&format!("{name} = \"")).expect(name).1.split_once('"').unwrap().0;
     let field = |placeholder| -> &dyn KeyPart {
         match placeholder {
@@ -45,10 +47,8 @@ fn claim(row: usize, event: &Event) -> Claim {
         }
     };
     let fields: Vec<_> = option("key").split(':').map(field).collect();
-    let claim = Claim::new("shop", Template::new(option("key"), &fields).unwrap()).unwrap();
-    let claim = claim.sender(option("sender"));
-    // The last row states no retention.
-    if !rest.contains("retention = ") {
+    let claim = Claim::new("shop", Template::new(option("key"), &fields).unwrap()).unwrap().sender(option("sender"));
+    if !lines[0].contains("retention = ") {
         return claim;
     }
     let days: u64 = option("retention").strip_suffix('d').unwrap().parse().unwrap();

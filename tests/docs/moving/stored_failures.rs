@@ -43,8 +43,8 @@ async fn book_with_default_wait(tx: &mut PgTransaction<'_>, id: i64) -> sqlx::Re
     book(tx, id).await
 }
 
-#[idempotent(key = "{id}", wait = "5m")]
-async fn book_with_default_retention(tx: &mut PgTransaction<'_>, id: i64) -> sqlx::Result<()> {
+#[idempotent(key = "{id}", wait = "5m", retention = "7d")]
+async fn book_with_a_week(tx: &mut PgTransaction<'_>, id: i64) -> sqlx::Result<()> {
     book(tx, id).await
 }
 
@@ -149,7 +149,7 @@ async fn with_the_default_wait_slow_work_is_marked_as_failed() {
 }
 
 #[tokio::test]
-async fn with_the_default_retention_the_job_books_a_marked_event_again() {
-    let converted = observe(FirstCopy::Fails, book_with_default_retention).await;
+async fn with_a_short_retention_the_job_books_a_marked_event_again() {
+    let converted = observe(FirstCopy::Fails, book_with_a_week).await;
     assert_eq!(converted, Observation { failure_marks: EVENTS, booked_once: 0, booked_twice: EVENTS });
 }

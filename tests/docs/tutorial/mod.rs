@@ -160,5 +160,14 @@ async fn the_tutorial_ends_in_a_working_service() {
     }
     let errors = reader.shell("psql $DATABASE_URL -At -c 'SELECT error FROM dead_letters'").await;
     assert_eq!(errors.matches(r"a\0b").count(), 2, "{errors}");
-    reader.service.unwrap().terminate().await;
+    reader.service.take().unwrap().terminate().await;
+
+    // After a rename, the service does not start, and prints the line that keeps its claims.
+    for file in ["src/events.rs", "src/webhook.rs"].map(|name| reader.directory.join(name)) {
+        fs::write(&file, fs::read_to_string(&file).unwrap().replace("apply(", "book(")).unwrap();
+    }
+    let program = reader.build(Target::Program).await;
+    // If it did start, the address would end it with another error.
+    let error = reader.shell(&format!("! LISTEN=invalid {program} 2>&1")).await;
+    assert!(error.contains(r#"consumer = "credits.apply""#), "{error}");
 }

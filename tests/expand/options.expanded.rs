@@ -1,22 +1,95 @@
-::core::compile_error! {
-    "with `key`, `occurred_at` requires `retention`, the age at which a message without a claim is rejected; if the handler is deployed, write `retention = \"7d\"` if it already had `occurred_at`, and otherwise `retention = \"36500d\"`; before you give it another value, read `idempotent_runtime::guide::changing`"
+#[cfg(doc)]
+#[cfg_attr(doc, doc = " # Idempotency …")]
+async fn transfer(
+    pool: &::idempotent_runtime::__private::PgPool,
+    cmd: &Transfer,
+) -> sqlx::Result<::idempotent_runtime::Outcome<Receipt>> {
+    let __pool = pool;
+    ::idempotent_runtime::__private::require_replay! {
+        ::core::compile_error! {
+        "`replay` requires the `replay` feature; add it to the `features` of `idempotent-runtime` in Cargo.toml"
+        }
+    }
+    let __claim = &::idempotent_runtime::__private::register!(
+        ::idempotent_runtime::__private::Handler { consumer : "shop.transfer",
+        has_default_name : true, key : "{cmd.id}", sender : "", retention :
+        ::core::option::Option::Some(604800), entity : "{cmd.account}", fingerprint :
+        "{cmd.account}/{cmd.cents}", parameters : & ["cmd"], options :
+        "occurred_at = \"cmd.created\", number = \"cmd.version\", replay", },
+        1750912513154975075u64
+    )
+        .claim(
+            &[&::idempotent_runtime::__private::fields(&cmd).id],
+            &[],
+            &[&::idempotent_runtime::__private::fields(&cmd).account],
+            &[
+                &::idempotent_runtime::__private::fields(&cmd).account,
+                &::idempotent_runtime::__private::fields(&cmd).cents,
+            ],
+        )
+        .occurred_at(&::idempotent_runtime::__private::fields(&cmd).created)
+        .number_without_ties(&::idempotent_runtime::__private::fields(&cmd).version);
+    return ::idempotent_runtime::__private::report_single(
+        ::idempotent_runtime::__private::process(
+                __pool,
+                ::idempotent_runtime::__private::Call::replay(__claim),
+                async move |__transaction, __work| {
+                    if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
+                        sqlx::Result<Receipt>,
+                    > {
+                        return __result;
+                    }
+                    let conn: &mut PgConnection = { __transaction };
+                    '_body: { cmd.apply(conn).await }
+                },
+            )
+            .await,
+    );
 }
-#[allow(unused)]
+#[cfg(not(doc))]
+#[cfg_attr(doc, doc = " # Idempotency …")]
 async fn transfer(
     __pool: &::idempotent_runtime::__private::PgPool,
     cmd: &Transfer,
 ) -> sqlx::Result<::idempotent_runtime::Outcome<Receipt>> {
-    let __claim = ::core::unreachable!();
-    let __transaction = ::core::unreachable!();
-    let __outcomes = ::core::unreachable!();
-    let conn: &mut PgConnection = { __transaction };
-    let _ = async move {
-        if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
-            sqlx::Result<Receipt>,
-        > {
-            return __result;
+    ::idempotent_runtime::__private::require_replay! {
+        ::core::compile_error! {
+        "`replay` requires the `replay` feature; add it to the `features` of `idempotent-runtime` in Cargo.toml"
         }
-        { cmd.apply(conn).await }
-    };
-    ::core::unreachable!()
+    }
+    let __claim = &::idempotent_runtime::__private::register!(
+        ::idempotent_runtime::__private::Handler { consumer : "shop.transfer",
+        has_default_name : true, key : "{cmd.id}", sender : "", retention :
+        ::core::option::Option::Some(604800), entity : "{cmd.account}", fingerprint :
+        "{cmd.account}/{cmd.cents}", parameters : & ["cmd"], options :
+        "occurred_at = \"cmd.created\", number = \"cmd.version\", replay", },
+        1750912513154975075u64
+    )
+        .claim(
+            &[&::idempotent_runtime::__private::fields(&cmd).id],
+            &[],
+            &[&::idempotent_runtime::__private::fields(&cmd).account],
+            &[
+                &::idempotent_runtime::__private::fields(&cmd).account,
+                &::idempotent_runtime::__private::fields(&cmd).cents,
+            ],
+        )
+        .occurred_at(&::idempotent_runtime::__private::fields(&cmd).created)
+        .number_without_ties(&::idempotent_runtime::__private::fields(&cmd).version);
+    return ::idempotent_runtime::__private::report_single(
+        ::idempotent_runtime::__private::process(
+                __pool,
+                ::idempotent_runtime::__private::Call::replay(__claim),
+                async move |__transaction, __work| {
+                    if let ::core::option::Option::Some(__result) = ::core::option::Option::None::<
+                        sqlx::Result<Receipt>,
+                    > {
+                        return __result;
+                    }
+                    let conn: &mut PgConnection = { __transaction };
+                    '_body: { cmd.apply(conn).await }
+                },
+            )
+            .await,
+    );
 }

@@ -1,6 +1,7 @@
 #[idempotent(
     key = "{cmd.id}",
     occurred_at = "cmd.created",
+    retention = "7d",
     sequence(entity = "{cmd.account}", number = "cmd.version"),
     fingerprint = "{cmd.account}/{cmd.cents}",
     replay

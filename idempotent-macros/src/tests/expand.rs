@@ -17,6 +17,7 @@ fn expansions_match_their_snapshots() {
     for name in ["function", "method", "alias", "options", "each", "join", "batch", "probes"] {
         let source = fs::read_to_string(folder.join(format!("{name}.rs"))).expect(name);
         let expanded = expand(&source);
+        assert!(!expanded.starts_with("::core::compile_error"), "{expanded}");
         let snapshot = folder.join(format!("{name}.expanded.rs"));
         if env::var_os("UPDATE_SNAPSHOTS").is_some() {
             fs::write(&snapshot, &expanded).expect(name);

@@ -1,6 +1,6 @@
 //! What the runtime assumes about sqlx beyond its documentation, and the only calls of its unstable interfaces:
 //! `TransactionManager`, which only `sqlx-core` exports, and `Connection::flush`, which is `#[doc(hidden)]`. The only other use
-//! of such an interface is in `error.rs`, which implements three hidden methods of `DatabaseError`.
+//! of such an interface is in `error.rs` and `retry_forms.rs`, which implement three hidden methods of `DatabaseError`.
 //!
 //! Any release of sqlx may change these things, so a test pins each. sqlx calls a transaction and the nested transactions
 //! inside it *levels*. Unless an entry names another file, its test is in a `sqlx_internals.rs` under `tests/suite`.
@@ -17,7 +17,7 @@
 //! - `connect_options()` returns the same `Arc` each time, by which `pipeline/pools.rs` recognises a pool.
 //!   Test: `a_pool_and_its_clones_return_the_same_connect_options`.
 //! - `DatabaseError` requires the hidden methods `as_error`, `as_error_mut` and `into_error`, and sqlx downcasts through
-//!   them. That is how a `LostTransaction` passes for the `Error` inside it.
+//!   them. That is how a `Contended` passes for the `Error` inside it.
 //!   Test: `a_database_error_is_downcast_through_its_hidden_methods`.
 //! - On PostgreSQL, a nested `commit()` that is cancelled then rolls back to the name that it has released.
 //!   Test: `a_cancelled_commit_is_silent_only_after_an_earlier_rollback` in `tests/docs/nested.rs`.

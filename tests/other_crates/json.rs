@@ -1,6 +1,6 @@
 //! Checks that run in both builds. `sender` keeps the rows of one build apart from the other's.
 
-use idempotent_runtime::{Claim, Error, JsonExt as _, Outcome, UnixSeconds, deliver, position_of};
+use idempotent_runtime::{Claim, Error, JsonExt as _, Outcome, Ties, UnixSeconds, deliver, position_of};
 use serde_json::{Value, json};
 use sqlx::SqlitePool;
 
@@ -60,7 +60,7 @@ pub(crate) async fn check_fields(pool: &SqlitePool, sender: &str) {
         ("1428537600.999999999", 1_428_537_601_000_000),
         ("-0", 0),
     ] {
-        let claim = Claim::in_sequence("time", text, parse(text).timestamp()).expect(text);
+        let claim = Claim::in_sequence("time", text, parse(text).timestamp()).expect(text).ties(Ties::Skip);
         submit(pool, claim.sender(sender)).await.unwrap();
         assert_eq!(position_of(pool, "time", sender, text).await.unwrap(), Some(micros), "{text}");
 

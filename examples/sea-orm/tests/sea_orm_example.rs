@@ -87,7 +87,8 @@ async fn an_order_that_is_rerun_after_a_purge_reserves_nothing() {
 }
 
 /// Replaces all products with one, through every method of the adapter.
-#[idempotent(key = "{sku}")]
+/// With a default name, `migrate` would take the example's own handler for this one after a rename.
+#[idempotent(consumer = "tests.replace_products", key = "{sku}")]
 async fn replace_products(
     tx: &mut PgTransaction<'_>,
     sku: &str,

@@ -8,7 +8,7 @@ use std::{fmt, slice, vec};
 /// A `?` on the call handles only a failure of the whole batch, so the compiler warns if this value is not used. Iterate
 /// over it, use it as a slice, or convert it with `Vec::from`. The
 /// [guide](crate::guide::batches#reading-the-results) says what to do with each result.
-#[must_use = "each message has its own result, which may be an error: read them all before acknowledging the messages"]
+#[must_use = "each message has its own result, which may be an error: loop over them, and acknowledge only those that are `Ok`"]
 #[derive(Clone, Eq)]
 pub struct BatchResults<R>(Vec<R>);
 
@@ -17,6 +17,13 @@ impl<R> BatchResults<R> {
     #[must_use]
     pub fn as_slice(&self) -> &[R] {
         self
+    }
+}
+
+// A derive would require `R: Default`, which no `Result` is.
+impl<R> Default for BatchResults<R> {
+    fn default() -> Self {
+        Self(Vec::new())
     }
 }
 
@@ -121,6 +128,7 @@ mod tests {
         assert_eq!(Vec::from(EXPECTED), results());
         assert_ne!(results(), [Ok(Outcome::Duplicate), Err("declined")]);
         assert_ne!(results(), []);
+        assert_eq!(BatchResults::<Result<u8, u8>>::default(), []);
         assert_ne!(vec![EXPECTED[0]], results());
         assert_eq!(format!("{:?} {0:#?}", results()), format!("{EXPECTED:?} {EXPECTED:#?}"));
     }

@@ -67,9 +67,10 @@ fn check_occurred_at(arguments: &Arguments, errors: &mut Errors) {
     if arguments.has("occurred_at") && arguments.has("key") && !arguments.has("retention") && !arguments.has_unknown {
         errors.report(
             arguments.name("occurred_at"),
-            "with `key`, `occurred_at` requires `retention`, the age at which a message without a claim is rejected; \
-             if the handler is deployed, write `retention = \"7d\"` if it already had `occurred_at`, and otherwise \
-             `retention = \"36500d\"`; before you give it another value, read `idempotent_runtime::guide::changing`",
+            "with `key`, `occurred_at` requires `retention`, the age at which a message without a claim is rejected. \
+             For a new handler, choose one that outlasts the last redelivery. If the handler is deployed, keep its \
+             behaviour: write `retention = \"7d\"` if it already had `occurred_at`, and `retention = \"36500d\"` if \
+             you are adding that now. Before you give it another value, read `idempotent_runtime::guide::changing`",
         );
     }
 }

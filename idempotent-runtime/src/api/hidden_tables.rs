@@ -26,9 +26,10 @@ pub(super) async fn check_other_schemas<DB: Database>(
         return Err(not_migrated(format!(
             "no tables were created in schema {new_schema:?}, because another schema already has this library's, and \
              `search_path` contains `$user`, which changes with the login. If those tables are this service's, new ones \
-             would make its old messages run again: restore its path by \"Keep the tables in the search path\" in \
-             `idempotent_runtime::guide::upgrading`. Only for a new service or tenant, call \
-             `idempotent_runtime::migrate_in(&pool, {new_schema:?})` instead. The existing tables are in {schemas}"
+             would make its old messages run again: restore a path that reaches them, and give this login `USAGE` on \
+             their schema, as \"Keep the tables in the search path\" in `idempotent_runtime::guide::upgrading` \
+             describes. Only for a new service or tenant, call `idempotent_runtime::migrate_in(&pool, {new_schema:?})` \
+             instead. The existing tables are in {schemas}"
         )));
     }
     Ok(Some(format!(

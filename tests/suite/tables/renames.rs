@@ -61,6 +61,16 @@ async fn a_refused_start_records_nothing_and_is_refused_again() {
 }
 
 #[tokio::test]
+async fn the_lines_can_be_copied_from_the_output_of_a_failed_main() {
+    let world = World::new().await;
+    earlier_version(&world, &[KEYED], &[OLD]).await;
+    let output = format!("{:?}", migrate(&world.pool).await.unwrap_err());
+    for name in [OLD, KEYED] {
+        assert!(output.contains(&format!("consumer = \"{name}\"")), "{output}");
+    }
+}
+
+#[tokio::test]
 async fn concurrent_first_starts_all_succeed() {
     let world = World::new().await;
     earlier_version(&world, &[KEYED, KEYLESS], &[]).await;

@@ -4,6 +4,7 @@
 //! without DDL rights could not add a version table to them.
 
 use std::collections::HashSet;
+use std::fmt;
 
 use super::interface::Schema;
 use crate::error::Error;
@@ -221,5 +222,16 @@ impl Layout {
 
 /// Builds an [`Error::NotMigrated`] whose message names the problem and its remedy.
 pub(crate) fn not_migrated(message: String) -> sqlx::Error {
-    Error::NotMigrated { source: sqlx::Error::Configuration(message.into()) }.into()
+    Error::NotMigrated { source: sqlx::Error::Configuration(Explanation(message).into()) }.into()
+}
+
+/// A `main` that fails prints its error's `Debug` form. That of a `String` would escape the quotes in a line to be copied.
+#[derive(thiserror::Error)]
+#[error("{0}")]
+struct Explanation(String);
+
+impl fmt::Debug for Explanation {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.0)
+    }
 }

@@ -25,7 +25,7 @@ pub enum NumberKind {
     note = "for timestamps from other crates or `serde_json::Value`, enable the `chrono`, `time`, `jiff` or `json` feature"
 )]
 pub trait Number {
-    /// [`Integer`] or [`Time`].
+    /// `Integer` or `Time`.
     type Unit;
 
     /// Returns the number to store, or `None` if there is none, or if it is out of range.

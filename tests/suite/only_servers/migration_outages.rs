@@ -89,11 +89,10 @@ async fn a_start_that_cannot_read_the_names_warns_and_records_none() {
     let pool = Pool::<Db>::connect(proxy.url()).await.unwrap();
     proxy.cut(Cut::Silent("FROM processed_messages_positions"));
 
-    let clock = FrozenClock::start();
+    let _clock = FrozenClock::start();
     let mut migration = pin!(migrate(&pool));
     assert!(run_until(migration.as_mut(), || !proxy.is_waiting()).await.is_none());
     step(migration, 6, "never logged").await.expect("the read should time out").unwrap();
     assert!(log::has_line(&["WARN", "cannot read the handlers' names"]), "{}", log::text());
-    drop(clock);
     migrate(&world.pool).await.unwrap_err();
 }

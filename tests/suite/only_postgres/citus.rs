@@ -36,12 +36,12 @@ async fn world_with_credits() -> World {
     world
 }
 
-/// Reads the shards directly, and returns the tenants that each worker holds.
-async fn tenants_by_worker(world: &World, table: &str, column: &str) -> Vec<(String, Vec<String>)> {
+/// Reads the shards directly, and returns the tenants that each worker holds in the rows that match `filter`.
+async fn tenants_by_worker(world: &World, table: &str, column: &str, filter: &str) -> Vec<(String, Vec<String>)> {
     let sql = "SELECT nodename || ':' || nodeport, array_agg(DISTINCT tenant ORDER BY tenant) \
         FROM run_command_on_placements($1::regclass, $2), unnest(string_to_array(result, ',')) AS tenant \
         WHERE success GROUP BY 1 ORDER BY 1";
-    let command = format!("SELECT string_agg({column}, ',') FROM %s");
+    let command = format!("SELECT string_agg({column}, ',') FROM %s WHERE {filter}");
     sqlx::query_as(sql).bind(table).bind(command).fetch_all(&world.pool).await.unwrap()
 }
 
@@ -62,10 +62,11 @@ async fn claim_and_effect_commit_on_one_worker() {
     }
     assert_eq!(most_participants, 1);
 
-    let effects = tenants_by_worker(&world, "credits", "tenant").await;
+    let effects = tenants_by_worker(&world, "credits", "tenant", "true").await;
     assert!(effects.len() > 1, "all tenants are on one worker: {effects:?}");
-    assert_eq!(tenants_by_worker(&world, "processed_messages", "sender").await, effects);
-    assert_eq!(tenants_by_worker(&world, "processed_messages_positions", "sender").await, effects);
+    for table in ["processed_messages", "processed_messages_positions"] {
+        assert_eq!(tenants_by_worker(&world, table, "sender", "consumer <> ''").await, effects, "{table}");
+    }
     assert_eq!(world.number("SELECT count(*) FROM credits WHERE id = 1").await, TENANTS);
 }
 

@@ -7,6 +7,7 @@ pub(crate) mod guard;
 pub(crate) mod interface;
 #[cfg(feature = "mysql")]
 mod mysql;
+pub(crate) mod on_drop;
 pub(crate) mod pacing;
 #[cfg(feature = "postgres")]
 mod postgres;

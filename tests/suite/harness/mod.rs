@@ -7,6 +7,7 @@ mod citus;
 pub(crate) mod clock;
 pub(crate) mod counters;
 pub(crate) mod defects;
+pub(crate) mod dropped_joins;
 pub(crate) mod expiring_claims;
 pub(crate) mod held_claims;
 pub(crate) mod paths;
@@ -78,6 +79,11 @@ impl World {
     /// Counts the committed effects.
     pub(crate) async fn effects(&self) -> i64 {
         self.number("SELECT count(*) FROM effects").await
+    }
+
+    /// Returns the ids of the committed effects, in order.
+    pub(crate) async fn effect_ids(&self) -> Vec<String> {
+        sqlx::query_scalar("SELECT id FROM effects ORDER BY id").fetch_all(&self.observer).await.unwrap()
     }
 
     /// Counts the committed claims.

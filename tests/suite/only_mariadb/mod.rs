@@ -7,6 +7,7 @@ mod commit;
 mod durability;
 mod error_numbers;
 mod failed_savepoint;
+mod full_text;
 mod gap_locks;
 mod hung_duplicate;
 mod late_replies;

@@ -2,7 +2,9 @@
 
 use futures_util::FutureExt as _;
 use servers::{Proxy, eventually};
+use sqlx::mysql::MySqlTransactionManager;
 use sqlx::{Connection as _, Executor as _, MySqlConnection};
+use sqlx_core::transaction::TransactionManager as _;
 
 use crate::suite::harness::World;
 use crate::suite::harness::payout::{bank, credit};
@@ -39,4 +41,17 @@ async fn each_flush_reads_one_unread_error() {
         assert!(matches!(tx.flush().await, Err(sqlx::Error::Database(_))));
     }
     tx.flush().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_cancelled_level_is_not_counted() {
+    let world = World::new().await;
+    // The proxy runs on the test's only thread, so no reply can arrive during the poll that sends its request.
+    let proxy = Proxy::start(world.database.url()).await;
+    let mut connection = MySqlConnection::connect(proxy.url()).await.unwrap();
+    let mut tx = connection.begin().await.unwrap();
+    tx.execute("INSERT INTO effects VALUES ('m')").await.unwrap();
+    assert!(MySqlTransactionManager::begin(&mut tx, None).now_or_never().is_none());
+    tx.commit().await.unwrap();
+    assert_eq!(world.effects().await, 1);
 }

@@ -8,6 +8,7 @@ use tokio::io::{AsyncWriteExt as _, copy, sink};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
+use crate::suite::harness::dropped_joins::{Begin, assert_two_drops};
 use crate::suite::harness::payout::{assert_outlived, assert_paid_once, bank, most_payments, pay, pay_carelessly};
 use crate::suite::harness::{Tx, World, claim, deliver_to, drop_after, record};
 
@@ -33,6 +34,16 @@ async fn transaction_pooling_gives_one_effect_per_message() {
     }
     clients.join_all().await;
     assert_eq!((world.effects().await, world.claims().await), (20, 20));
+}
+
+#[tokio::test]
+async fn a_commit_after_dropped_joins_stores_all_of_a_call_or_none() {
+    let world = World::new().await;
+    let bouncer = Server::pgbouncer_with(&world.database, 1).await;
+    let pool = PoolOptions::new().max_connections(1).connect(bouncer.url()).await.unwrap();
+    assert_two_drops(&world, &pool, Begin::Sqlx).await;
+    // The pooler's next client would inherit a cursor that was held.
+    assert!(sqlx::raw_sql("SELECT name FROM pg_cursors").fetch_all(&pool).await.unwrap().is_empty());
 }
 
 /// Connects as if over a network with latency: a client can still write for a while after PgBouncer has closed the

@@ -1,8 +1,10 @@
 //! What the runtime's `store/sqlx_internals.rs` assumes about sqlx on PostgreSQL. These tests call only sqlx.
 
 use futures_util::FutureExt as _;
-use servers::eventually;
+use servers::{Proxy, eventually};
+use sqlx::postgres::PgTransactionManager;
 use sqlx::{Connection as _, Executor as _, PgConnection};
+use sqlx_core::transaction::TransactionManager as _;
 
 use crate::suite::harness::World;
 use crate::suite::harness::payout::{bank, credit, most_payments};
@@ -56,4 +58,19 @@ async fn begin_with_does_not_wait_for_earlier_replies() {
 
     let mut tx = world.pool.begin().await.unwrap();
     assert!(matches!(tx.begin_with("SELECT 1").await, Err(sqlx::Error::InvalidSavePointStatement)));
+}
+
+#[tokio::test]
+async fn a_dropped_level_leaves_an_unread_error_only_in_an_aborted_transaction() {
+    let world = World::new().await;
+    // The proxy runs on the test's only thread, so no reply can arrive during the poll that sends its request.
+    let proxy = Proxy::start(world.database.url()).await;
+    for (statement, is_aborted) in [("SELECT 1", false), ("SELECT 1 / 0", true)] {
+        let mut connection = PgConnection::connect(proxy.url()).await.unwrap();
+        let mut tx = connection.begin().await.unwrap();
+        assert_eq!(tx.execute(statement).await.is_err(), is_aborted);
+        assert!(PgTransactionManager::begin(&mut tx, None).now_or_never().is_none());
+        assert_eq!(PgTransactionManager::get_transaction_depth(&tx), 1);
+        assert_eq!(tx.commit().await.is_err(), is_aborted);
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use idempotent_runtime::{Claim, Isolation, deliver, deliver_batch, deliver_each, replay};
+use idempotent_runtime::{Claim, Isolation, deliver, deliver_batch, deliver_each, join, replay};
 use servers::Proxy;
 use sqlx::Pool;
 use sqlx::pool::PoolOptions;
@@ -83,6 +83,26 @@ async fn limits(world: &World) -> [usize; 9] {
         // Citus needs two more for each statement whose wait is limited.
         if is_citus { [7, 7, 8, 7, 7, 7, 8, 7, 10] } else { [5, 5, 6, 5, 5, 5, 6, 5, 6] }
     }
+}
+
+#[tokio::test]
+async fn only_a_join_in_the_applications_transaction_pays_for_the_safety_net() {
+    let world = World::new().await;
+    let in_application = async |pool: &Pool<Db>, round| {
+        let mut tx = pool.begin().await.unwrap();
+        join(&mut tx, &claim("application").sender(round), async |_| OK).await.unwrap();
+        tx.commit().await.unwrap();
+    };
+    let in_handler = async |pool: &Pool<Db>, round| {
+        let [outer, inner] = ["outer", "inner"].map(|key| claim(key).sender(round));
+        Box::pin(deliver(pool, &outer, async |tx| join(tx, &inner, async |_| OK).await)).await.unwrap();
+    };
+    let alone = limits(&world).await[0];
+    // Citus needs two more for each claim.
+    let inner_join = if alone == 7 { 5 } else { 3 };
+    assert!(count(&world, in_handler).await <= alone + inner_join);
+    let safety_net = if <Db as sqlx::Database>::NAME == "MySQL" { 2 } else { 0 };
+    assert!(count(&world, in_application).await <= alone + 2 + safety_net);
 }
 
 #[tokio::test]

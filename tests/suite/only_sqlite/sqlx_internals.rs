@@ -1,5 +1,6 @@
 //! What the runtime's `store/sqlx_internals.rs` assumes about sqlx on SQLite. These tests call only sqlx.
 
+use futures_util::FutureExt as _;
 use sqlx::{Connection as _, Executor as _};
 
 use crate::suite::harness::World;
@@ -28,4 +29,13 @@ async fn a_prepared_query_runs_several_statements() {
         let rows: Vec<i64> = query.fetch_all(&mut *connection).await.unwrap();
         assert_eq!((rows, world.effects().await), (vec![run], run));
     }
+}
+
+#[tokio::test]
+async fn a_dropped_statement_still_runs() {
+    let world = World::new().await;
+    let mut connection = world.pool.acquire().await.unwrap();
+    sqlx::query("INSERT INTO effects VALUES ('m')").fetch_all(&mut *connection).now_or_never();
+    connection.ping().await.unwrap();
+    assert_eq!(world.effects().await, 1);
 }

@@ -98,7 +98,13 @@ async fn claim_kept_is_reported_only_after_an_early_commit() {
             };
             let error = result.unwrap_err();
             let kept = matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: true, .. }));
-            assert_eq!(kept, end == "COMMIT", "{entity}, {offset}: {error}");
+            // PostgreSQL refuses to commit an unfinished join.
+            let is_refused = entity == "joined" && <Db as sqlx::Database>::NAME == "PostgreSQL";
+            assert_eq!(kept, end == "COMMIT" && !is_refused, "{entity}, {offset}: {error}");
+            if end == "COMMIT" {
+                let position = position_of(&world.pool, "tests.early", "", entity).await.unwrap();
+                assert_eq!(position >= Some(offset), kept, "{entity}, {offset}");
+            }
         }
     }
 }

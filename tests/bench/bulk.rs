@@ -8,6 +8,7 @@ use sqlx::{Pool, Transaction};
 
 use crate::Result;
 use crate::backend::{self, ACCOUNTS, Backend};
+use crate::batch_results::per_message;
 use crate::child::{Child, Urls};
 use crate::handlers::random_id;
 use crate::trial::{Bulk, Sample, Trial};
@@ -63,11 +64,11 @@ async fn deliver<DB: Backend>(
     claims: Vec<sqlx::Result<Claim>>,
 ) -> Result<Vec<Outcome<usize>>> {
     let handler = async |_: &mut Transaction<'_, DB>, index| sqlx::Result::<usize>::Ok(index);
-    let results = match kind {
-        Bulk::Replay => Box::pin(replay_batch(pool, claims, handler)).await?,
-        _ => Box::pin(deliver_batch(pool, claims, handler)).await?,
+    let batch = match kind {
+        Bulk::Replay => Box::pin(replay_batch(pool, claims, handler)).await,
+        _ => Box::pin(deliver_batch(pool, claims, handler)).await,
     };
-    Ok(results.into_iter().collect::<sqlx::Result<_>>()?)
+    Ok(per_message(batch)?.collect::<sqlx::Result<_>>()?)
 }
 
 /// Reads one of Linux's memory counters for this process, in KiB.

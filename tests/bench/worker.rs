@@ -9,6 +9,7 @@ use idempotent_runtime::Outcome;
 use sqlx::Pool;
 
 use crate::backend::{ACCOUNTS, Backend};
+use crate::batch_results::per_message;
 use crate::handlers::{self, Action, Credit};
 use crate::trial::{Load, Method, Variant, Workload};
 use crate::turns::{self, Deliver, Delivered};
@@ -147,13 +148,13 @@ impl<DB: Backend> Worker<DB> {
         match self.method {
             Method::Single(variant) | Method::BaselineSingle(variant) => deliver_single(pool, variant, first).await?,
             Method::Batch | Method::BaselineBatch => {
-                let results = Box::pin(handlers::credit_batch(pool, events)).await?;
+                let results = per_message(Box::pin(handlers::credit_batch(pool, events)).await)?;
                 events.iter().zip(results).try_for_each(|(event, result)| check(event, result))?;
             }
             Method::SingleWithJoin => _ = Box::pin(handlers::outer(pool, first)).await?,
             Method::BatchWithJoin => {
-                let results = Box::pin(handlers::outer_batch(pool, events)).await?;
-                results.into_iter().try_for_each(|result| result.map(drop))?;
+                let mut results = per_message(Box::pin(handlers::outer_batch(pool, events)).await)?;
+                results.try_for_each(|result| result.map(drop))?;
             }
             Method::Each => _ = Box::pin(handlers::credit_each(pool, events.clone())).await?,
             Method::HandWritten(variant) => deliver_by_hand(pool, variant, first).await?,

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use idempotent_runtime::{Disposition, Error, Outcome};
+use idempotent_runtime::{Disposition, Error, Outcome, per_message};
 use sqlx::Pool;
 use tokio::time::timeout;
 
@@ -55,22 +55,22 @@ impl<DB: Backend> Caller<'_, DB> {
 
     async fn run_batch(&self, kind: Kind, messages: &[Message]) -> sqlx::Result<Vec<sqlx::Result<Ack>>> {
         let Self { pool, log } = *self;
-        let results = match kind {
+        let batch = match kind {
             Kind::Each => {
                 let outcomes = handlers::each(pool, messages.to_vec(), log).await?.outcomes;
                 return Ok(outcomes.iter().map(|outcome| Ok(Ack { outcome: outcome.as_str(), value: None })).collect());
             }
-            Kind::Batch => handlers::transfer_batch(pool, messages, log).await?,
-            Kind::SequenceBatch => handlers::in_order_batch(pool, messages, log).await?,
-            Kind::Covered => handlers::covered_batch(pool, messages, log).await?,
-            Kind::Payment => handlers::pay_batch(pool, messages, log).await?,
-            Kind::Consecutive => handlers::consecutive_batch(pool, messages, log).await?,
-            Kind::KeylessConsecutive => handlers::keyless_batch(pool, messages, log).await?,
-            Kind::Payout => payouts::payout_batch(pool, messages, log).await?,
-            Kind::Import => imports::import_batch(pool, messages, log).await?,
+            Kind::Batch => handlers::transfer_batch(pool, messages, log).await,
+            Kind::SequenceBatch => handlers::in_order_batch(pool, messages, log).await,
+            Kind::Covered => handlers::covered_batch(pool, messages, log).await,
+            Kind::Payment => handlers::pay_batch(pool, messages, log).await,
+            Kind::Consecutive => handlers::consecutive_batch(pool, messages, log).await,
+            Kind::KeylessConsecutive => handlers::keyless_batch(pool, messages, log).await,
+            Kind::Payout => payouts::payout_batch(pool, messages, log).await,
+            Kind::Import => imports::import_batch(pool, messages, log).await,
             _ => unreachable!("this kind arrives only singly"),
         };
-        Ok(results.into_iter().map(|result| result.map(Ack::from)).collect())
+        Ok(per_message(batch)?.map(|result| result.map(Ack::from)).collect())
     }
 
     /// Logs the runs that the library asks to repeat, unless it has lost the connection and cannot know what they wrote.

@@ -76,7 +76,7 @@ async fn every_form_runs_in_the_callers_transaction_and_can_be_spawned() -> anyh
             tx.rollback().await?;
         }
         assert_eq!(join_from_handler(&pool, "a").await?, Processed(true));
-        assert_eq!(Vec::from(join_from_batch(&pool, &["b"]).await?).remove(0)?, Processed(true));
+        assert_eq!(join_from_batch(&pool, &["b"]).await?, [Processed(true)]);
         Ok(())
     });
     task.await?

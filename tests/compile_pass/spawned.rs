@@ -91,9 +91,9 @@ async fn without_the_attribute(pool: &SqlitePool, events: &[Event], note: &str) 
     replay(pool, &claim, async |tx| select(tx, note).await).await?;
 
     let claims = events.iter().map(|event| Claim::new("spawned", &event.id));
-    let _ = deliver_batch(pool, claims, async |tx, index| select(tx, &events[index].id).await).await?;
+    deliver_batch(pool, claims, async |tx, index| select(tx, &events[index].id).await).await?;
     let claims = events.iter().map(|event| Claim::new("spawned", &event.id));
-    let _ = replay_batch(pool, claims, async |tx, index| select(tx, &events[index].id).await).await?;
+    replay_batch(pool, claims, async |tx, index| select(tx, &events[index].id).await).await?;
 
     let mut tx = pool.begin().await?;
     join(&mut tx, &claim, async |tx| select(tx, note).await).await?;

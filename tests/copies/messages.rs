@@ -3,8 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use idempotent_runtime::{
-    Claim, Isolation, Outcome, Ties, UnixMillis, dead_letter, deliver, deliver_each, join_each, join_replay, replay,
-    replay_batch,
+    Claim, Isolation, Outcome, Ties, UnixMillis, dead_letter, deliver, deliver_each, join_each, join_replay,
+    per_message, replay, replay_batch,
 };
 use sqlx::{Pool, Transaction};
 
@@ -159,7 +159,7 @@ impl Mode {
             Self::Batch => {
                 let claims = messages.iter().map(|message| Ok(message.claim.clone()));
                 let results = replay_batch(pool, claims, async |tx, index| messages[index].handle(tx).await).await;
-                labels.extend(results.unwrap().into_iter().map(label));
+                labels.extend(per_message(results).unwrap().map(label));
             }
             Self::Each => {
                 let batch = deliver_each(pool, items, handle_all).await.unwrap();

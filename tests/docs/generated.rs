@@ -26,11 +26,31 @@ fn predict(section: &str, text: &str) -> Option<String> {
     (key.len() <= limit).then_some(key)
 }
 
+/// Returns the signature on a function's page, without markup or white space.
+fn signature(page: &str) -> String {
+    let markup = between(page, r#"item-decl">"#, "</pre>");
+    let text: String = markup.split('<').map(|part| part.split_once('>').map_or(part, |(_, text)| text)).collect();
+    text.replace("&lt;", "<").replace("&gt;", ">").replace("&amp;", "&").split_whitespace().collect()
+}
+
+/// `ship` has a doc comment, and `bill` has none.
+fn assert_signatures_are_shown() {
+    let page = |name| fs::read_to_string(target().join(format!("doc/stored/fn.{name}.html"))).unwrap();
+    for (handler, batch, error) in [("ship", "ship_all", "Error"), ("bill", "bill_all", "Box<dynError>")] {
+        assert!(page(handler).contains("<strong>Key</strong> <code>{order}</code>"), "{handler}");
+        let (single, batch) = (signature(&page(handler)), signature(&page(batch)));
+        assert!(single.contains("(pool:&SqlitePool,order:&str,carrier:u8"), "{single}");
+        assert!(batch.contains("(pool:&SqlitePool,messages:&[&str],carrier:u8"), "{batch}");
+        assert!(batch.ends_with(&format!("->Result<Vec<Outcome<u8>>,BatchError<u8,{error}>>")), "{batch}");
+    }
+}
+
 #[test]
-fn the_section_predicts_the_stored_key_of_text_bytes_a_tuple_and_an_enum() {
+fn rustdoc_shows_the_signatures_and_predicts_the_stored_key_of_text_bytes_a_tuple_and_an_enum() {
     let package = package("stored");
     fs::write(package.path().join("src/main.rs"), include_str!("generated/program.rs")).unwrap();
     run(package.path(), cargo("doc").arg("--no-deps"));
+    assert_signatures_are_shown();
     let claims = run(package.path(), &mut cargo("run"));
     assert_eq!(claims.lines().count(), 13);
     for expected in ["bytes|3432|3432", "tuple|42:7|pair:42%3A7", "variant|invoice_paid|kind.v_1/invoice%5Fpaid"] {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, Database, JsonExt, Outcome, Template, idempotent, replay_batch};
+use idempotent_runtime::{Claim, Database, JsonExt, Outcome, Template, idempotent, per_message, replay_batch};
 use serde_json::{Value, json};
 use sqlx::{Pool, Transaction};
 
@@ -100,13 +100,14 @@ pub(crate) async fn refund_all<DB: Database>(
         Claim::new("refunds", "nested")?.fingerprint(Some((None::<u8>, cents))),
     ];
     let claims = claims.map(|claim| Ok(claim.retention(Duration::from_hours(36500 * 24))));
-    replay_batch(pool, claims, async |_, index| Ok(format!("{index}: {cents} '$$\\\0é"))).await.map(Vec::from)
+    let batch = replay_batch(pool, claims, async |_, index| Ok(format!("{index}: {cents} '$$\\\0é"))).await;
+    per_message(batch).map(Iterator::collect)
 }
 
 /// Delivers every message of the fixtures, and returns the label of each outcome.
 pub(crate) async fn deliver_all<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<Vec<&'static str>> {
     let mut outcomes = Vec::new();
-    for result in receive_all(pool, &events()).await? {
+    for result in per_message(receive_all(pool, &events()).await)? {
         outcomes.push(result?.as_str());
     }
     for result in refund_all(pool, 100).await? {

@@ -31,6 +31,29 @@ async fn variant(_tx: &mut SqliteTransaction<'_>, id: &Kind) -> sqlx::Result<()>
     Ok(())
 }
 
+/// Has a doc comment.
+#[idempotent(key = "{order}", batch(name = "ship_all", over = "order"))]
+async fn ship(_tx: &mut SqliteTransaction<'_>, order: &str, carrier: u8) -> sqlx::Result<u8> {
+    Ok(carrier)
+}
+
+#[idempotent(key = "{order}", batch(name = "bill_all", over = "order"))]
+async fn bill(_tx: &mut SqliteTransaction<'_>, order: &str, carrier: u8) -> Result<u8, Box<dyn std::error::Error>> {
+    Ok(carrier)
+}
+
+type Handled = sqlx::Result<()>;
+
+#[idempotent(key = "{id}", batch(name = "all_aliased", over = "id"))]
+async fn aliased(_tx: &mut SqliteTransaction<'_>, id: u8) -> Handled {
+    Ok(())
+}
+
+#[idempotent(key = "{id}", batch(name = "all_opaque", over = "id"))]
+async fn opaque(_tx: &mut SqliteTransaction<'_>, id: u8) -> sqlx::Result<impl std::fmt::Display> {
+    Ok(id)
+}
+
 async fn print_claim(pool: &SqlitePool, id: impl KeyPart) -> sqlx::Result<()> {
     let take = "DELETE FROM processed_messages RETURNING consumer, key";
     let (consumer, key): (String, String) = sqlx::query_as(take).fetch_one(pool).await?;

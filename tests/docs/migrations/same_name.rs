@@ -66,9 +66,7 @@ where
     // Step 4.
     let rows = app.fetch_all(select_ids).await.unwrap();
     let claims = rows.iter().map(|row| claim(row.get(0)));
-    for result in deliver_batch(&app, claims, async |_, _| Ok::<_, sqlx::Error>(())).await.unwrap() {
-        result.unwrap();
-    }
+    deliver_batch(&app, claims, async |_, _| Ok::<_, sqlx::Error>(())).await.unwrap();
 
     for (new_message, balance) in [(2, 1010), (3, 1015)] {
         migrator.run(&owner).await.unwrap();

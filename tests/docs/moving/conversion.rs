@@ -88,10 +88,7 @@ fn claim(id: &str) -> sqlx::Result<Claim> {
 /// Step 2 of the switch.
 async fn import(pool: &PgPool) {
     let ids: Vec<String> = sqlx::query_scalar("SELECT id FROM processed_transfers").fetch_all(pool).await.unwrap();
-    let results = deliver_batch(pool, ids.iter().map(|id| claim(id)), async |_, _| Ok::<_, sqlx::Error>(())).await;
-    for result in results.unwrap() {
-        result.unwrap();
-    }
+    deliver_batch(pool, ids.iter().map(|id| claim(id)), async |_, _| Ok::<_, sqlx::Error>(())).await.unwrap();
 }
 
 #[derive(Clone, Copy, Debug)]

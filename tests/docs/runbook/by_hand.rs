@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use idempotent_runtime::{Claim, Database, Error, Outcome, Ties, deliver, deliver_batch, join, migrate};
+use idempotent_runtime::{Claim, Database, Error, Outcome, Ties, deliver, deliver_batch, join, migrate, per_message};
 use sqlx::{AssertSqlSafe, ColumnIndex, Decode, Executor, Pool, Row as _, Transaction, Type};
 
 use crate::fixture::recipe;
@@ -199,7 +199,7 @@ where
             let kind = if mistake == Some(Mistake::LeaveOutSequence) { Kind::Key } else { kind };
             let claim = kind.claim(consumer, message).retention(retention);
             let import = deliver_batch(&self.pool, [Ok(claim)], async |_, _| Ok::<_, sqlx::Error>(()));
-            results.extend(Box::pin(import).await.unwrap());
+            results.extend(per_message(Box::pin(import).await).unwrap());
         }
         results
     }

@@ -70,7 +70,7 @@ macro_rules! on_database {
                     for retry in retries {
                         assert_eq!(respond(retry.clone()).await.unwrap(), Outcome::Duplicate, "{customer}");
                         let batch = replay_batch(pool, [Ok(retry)], async |_, _| Ok::<_, sqlx::Error>(1)).await;
-                        assert!(matches!(batch.unwrap()[..], [Ok(Outcome::Duplicate)]), "{customer}");
+                        assert!(matches!(batch.unwrap()[..], [Outcome::Duplicate]), "{customer}");
                     }
                 }
 

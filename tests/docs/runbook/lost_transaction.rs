@@ -6,7 +6,9 @@
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use idempotent_runtime::{Claim, Database, Disposition, Error, deliver, deliver_batch, join, migrate, purge};
+use idempotent_runtime::{
+    Claim, Database, Disposition, Error, deliver, deliver_batch, join, migrate, per_message, purge,
+};
 use sqlx::{AssertSqlSafe, ColumnIndex, Connection as _, Decode, Executor, Pool, Row as _, Transaction, Type};
 
 use super::{OLD, rerun};
@@ -260,7 +262,7 @@ where
             let batch = deliver_batch(self.pool, claims, async |tx, index| {
                 self.outer_body(tx, messages[index], is_faulty).await
             });
-            return Box::pin(batch).await?.into_iter().try_for_each(|result| result.map(drop));
+            return per_message(Box::pin(batch).await)?.try_for_each(|result| result.map(drop));
         }
         let mut result = Ok(());
         for &message in messages {

@@ -103,7 +103,7 @@ where
             Call::Batch => {
                 let claims = messages.into_iter().map(|(claim, _)| Ok(claim));
                 let results = deliver_batch(self.pool, claims, async |tx, index| pay(tx, numbers[index]).await).await;
-                outcomes.extend(results.unwrap().into_iter().map(Result::unwrap));
+                outcomes.extend(results.unwrap());
             }
             Call::Each => {
                 let batch = deliver_each(self.pool, messages, async |tx, new| {

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::future::pending;
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, Isolation, deliver_batch, join};
+use idempotent_runtime::{Claim, Isolation, join};
 use servers::{FrozenClock, log};
 use sqlx::Connection as _;
 use sqlx::pool::PoolOptions;
@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::{advance, pause, resume, sleep};
 
 use crate::Db;
-use crate::suite::harness::batches::reasons_for_not_sharing;
+use crate::suite::harness::batches::{deliver_batch, reasons_for_not_sharing};
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, claim, record};
 

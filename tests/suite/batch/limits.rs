@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, Error, deliver_batch};
+use idempotent_runtime::{Claim, Error};
 use servers::FrozenClock;
 use sqlx::Database as _;
 use tokio::sync::oneshot;
@@ -11,6 +11,7 @@ use tokio::task::yield_now;
 use tokio::time::{advance, resume};
 
 use crate::Db;
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, claim};
 
@@ -23,7 +24,7 @@ async fn a_thousand_messages_share_a_transaction_and_more_on_sqlite() {
     let batch = deliver_batch(&world.pool, claims, async |_, index| -> sqlx::Result<i64> {
         Ok(if index < 999 { 0 } else { world.claims().await })
     });
-    let last_two = Vec::from(Box::pin(batch).await.unwrap()).split_off(999);
+    let last_two = Box::pin(batch).await.unwrap().split_off(999);
     let committed_before: Vec<_> = last_two.into_iter().map(|result| result.unwrap().value().unwrap()).collect();
     assert_eq!(committed_before, if Db::NAME == "SQLite" { [0, 0] } else { [0, 1_000] });
 }

@@ -1,5 +1,6 @@
 //! `batch`: the results of its messages, and how they share transactions.
 
+mod callers;
 mod equivalence;
 mod groups;
 mod limits;

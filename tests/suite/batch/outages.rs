@@ -3,13 +3,13 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, Disposition, deliver_batch, is_transient};
+use idempotent_runtime::{Claim, Disposition, is_transient};
 use sqlx::Executor as _;
 use sqlx::pool::PoolOptions;
 use tokio::sync::Notify;
 use tokio::time::{Instant, pause};
 
-use crate::suite::harness::batches::exhaust_pool;
+use crate::suite::harness::batches::{deliver_batch, exhaust_pool};
 use crate::suite::harness::counters::count_outcomes;
 use crate::suite::harness::held_claims::hold;
 use crate::suite::harness::results::labels;

@@ -4,14 +4,13 @@ use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::SystemTime;
 
-use idempotent_runtime::{
-    Claim, Disposition, Error, Outcome, Ties, deliver_batch, idempotent, is_transient, replay_batch,
-};
+use idempotent_runtime::{Claim, Disposition, Error, Outcome, Ties, idempotent, is_transient};
 use servers::FrozenClock;
 use sqlx::pool::PoolOptions;
 use sqlx::{Executor as _, Transaction};
 
 use crate::Db;
+use crate::suite::harness::batches::{deliver_batch, each_result, replay_batch};
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{After, WEEK, World, claim, drop_after, random, record};
 
@@ -62,13 +61,13 @@ async fn each_message_gets_its_own_result() {
         ("b", Act::Succeed),
     ];
     let pool = world.pool.clone();
-    let results = tokio::spawn(async move { act_on_all(&pool, &messages).await }).await.unwrap().unwrap();
+    let results = tokio::spawn(async move { each_result(act_on_all(&pool, &messages).await) }).await.unwrap().unwrap();
     assert_eq!(
         labels(&results),
         ["duplicate", "processed", "failed", "MissingKey", "duplicate", "failed", "processed"]
     );
     assert_eq!((world.effects().await, world.claims().await), (3, 3));
-    assert!(act_on_all(&world.pool, &[]).await.unwrap().is_empty());
+    assert!(each_result(act_on_all(&world.pool, &[]).await).unwrap().is_empty());
     world.assert_pool_is_healthy("after a batch").await;
 }
 
@@ -91,7 +90,7 @@ async fn fingerprints_and_replay_apply_to_each_message() {
     pay_one(&world.pool, &("old", 1)).await.unwrap();
     let payments =
         [("old", 1), ("old", 2), ("n'e\\w", 3), ("n'e\\w", 3), ("n'e\\w", 4), ("large", 2 << 20), ("last", 5)];
-    let results = pay_all(&world.pool, &payments).await.unwrap();
+    let results = each_result(pay_all(&world.pool, &payments).await).unwrap();
     assert_eq!(
         labels(&results),
         [
@@ -140,7 +139,7 @@ async fn an_ignored_error_is_blamed_on_the_message_that_ignored_it() {
     for (statement, after) in crate::STATEMENTS.iter().filter(|(_, after)| *after != After::Committed) {
         let world = World::new().await;
         let messages = [("a", Act::Succeed), ("b", Act::Ignore(statement)), ("c", Act::Succeed), ("d", Act::Succeed)];
-        let results = act_on_all(&world.pool, &messages).await.unwrap();
+        let results = each_result(act_on_all(&world.pool, &messages).await).unwrap();
         let (label, kept) = if *after == After::Lost { ("TransactionLost", 3) } else { ("processed", 4) };
         assert_eq!(labels(&results), ["processed", label, "processed", "processed"], "{statement}");
         assert_eq!((world.effects().await, world.claims().await), (kept, kept), "{statement}");
@@ -152,7 +151,7 @@ async fn a_handler_that_ends_the_transaction_never_silently_loses_or_doubles_ano
     for statement in ["COMMIT", "ROLLBACK"] {
         let world = World::new().await;
         let messages = [("a", Act::Succeed), ("b", Act::Ignore(statement)), ("c", Act::Succeed)];
-        let results = act_on_all(&world.pool, &messages).await.unwrap();
+        let results = each_result(act_on_all(&world.pool, &messages).await).unwrap();
         assert!(results[1].is_err(), "{statement}");
         for ((id, _), result) in messages.into_iter().zip(results) {
             let disposition = result.as_ref().err().map(|error| Disposition::of(error));
@@ -196,7 +195,7 @@ async fn work_stays_linear_however_many_messages_fail() {
 async fn a_database_failure_fails_the_whole_call() {
     let world = World::new().await;
     world.run("DROP TABLE processed_messages").await;
-    let error = act_on_all(&world.pool, &[("a", Act::Succeed), ("b", Act::Succeed)]).await.unwrap_err();
+    let error = each_result(act_on_all(&world.pool, &[("a", Act::Succeed), ("b", Act::Succeed)]).await).unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
 }
 
@@ -207,7 +206,7 @@ async fn a_cancelled_batch_can_be_redelivered() {
         let ids = ["a", "b", "c"].map(|id| format!("{id}{polls}"));
         let messages = [(&*ids[0], Act::Succeed), (&*ids[1], Act::ReturnError), (&*ids[2], Act::Succeed)];
         let _ = drop_after(polls, act_on_all(&world.pool, &messages)).await;
-        let _ = act_on_all(&world.pool, &messages).await.unwrap();
+        each_result(act_on_all(&world.pool, &messages).await).unwrap();
     }
     assert_eq!((world.effects().await, world.claims().await), (78, 78));
 }
@@ -286,6 +285,6 @@ async fn hold_buffer(tx: &mut Transaction<'_, Db>, id: &u8) -> sqlx::Result<u8> 
 async fn a_large_body_fits_the_stack_of_a_worker() {
     let world = World::new().await;
     let pool = world.pool.clone();
-    let results = tokio::spawn(async move { hold_buffers(&pool, &[1, 2]).await }).await.unwrap();
+    let results = tokio::spawn(async move { each_result(hold_buffers(&pool, &[1, 2]).await) }).await.unwrap();
     assert_eq!(labels(&results.unwrap()), ["processed"; 2]);
 }

@@ -3,11 +3,12 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::SystemTime;
 
-use idempotent_runtime::{Claim, deliver, deliver_batch, join};
+use idempotent_runtime::{Claim, deliver, join};
 use servers::FrozenClock;
 use sqlx::pool::PoolOptions;
 use sqlx::{Connection as _, Executor as _};
 
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::payout::assert_outlived;
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, WEEK, World, claim, deliver_to, record};

@@ -4,11 +4,12 @@ use std::cell::Cell;
 use std::collections::HashMap;
 use std::time::{Duration, SystemTime};
 
-use idempotent_runtime::{Claim, deliver, deliver_batch, deliver_each, join, join_each, join_replay, replay};
+use idempotent_runtime::{Claim, deliver, deliver_each, join, join_each, join_replay, replay};
 use servers::{FrozenClock, log};
 use sqlx::{Connection as _, Executor as _};
 
 use crate::Db;
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::payout::{
     assert_outlived, assert_paid_once, assert_retried, bank, most_payments, pay, pay_carelessly,
 };
@@ -64,7 +65,7 @@ async fn it_is_a_dead_letter_with_every_option() {
     assert_paid_once(&world, &each.unwrap_err()).await;
 
     let alone = deliver_batch(&world.pool, [Ok(claim("m"))], async |tx, _| outlive(tx).await).await.unwrap();
-    assert_paid_once(&world, &Vec::from(alone).remove(0).unwrap_err()).await;
+    assert_paid_once(&world, &alone.remove(0).unwrap_err()).await;
 }
 
 /// JSON has no such keys. That error alone would be retried.

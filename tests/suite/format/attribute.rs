@@ -7,6 +7,7 @@ use sqlx::Transaction;
 use super::rows::Rows;
 use crate::Db;
 use crate::suite::harness::World;
+use crate::suite::harness::batches::each_result;
 
 #[idempotent(
     key = r#"{{{event["}\"\\"][1]}}}:{pair.1}"#,
@@ -23,7 +24,7 @@ async fn a_handler_and_its_batch_function_fill_their_templates() {
     let world = World::new().await;
     let deliveries = async {
         r#return(&world.pool, &json!({"}\"\\": [0, "{:/}"], "n": 5}), ("a /", 1)).await?;
-        return_all(&world.pool, &[json!({"}\"\\": [0, 9], "n": "6"})], ("b", 2)).await.map(drop)
+        each_result(return_all(&world.pool, &[json!({"}\"\\": [0, 9], "n": "6"})], ("b", 2)).await).map(drop)
     };
     let rows = Rows::after(&world, Box::pin(deliveries)).await;
     let claims = [

@@ -1,12 +1,11 @@
 //! Every function refuses a consumer name that is invalid, or that two handlers share.
 
-use idempotent_runtime::{
-    Claim, Error, KeyPart, deliver_batch, deliver_each, idempotent, join, join_each, position_of, replay,
-};
+use idempotent_runtime::{Claim, Error, KeyPart, deliver_each, idempotent, join, join_each, position_of, replay};
 use servers::log;
 use sqlx::Transaction;
 
 use crate::Db;
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::{World, claim, record};
 
 #[track_caller]
@@ -43,7 +42,7 @@ async fn every_call_refuses_a_shared_name_and_an_invalid_claim() {
         let after_a_valid_one = || vec![(claim("valid"), ()), (refused.clone(), ())];
         let batch = deliver_batch(&world.pool, [Ok(refused.clone())], async |tx, _| record(tx, "m").await).await;
         let mut results = vec![
-            Vec::from(batch.unwrap()).remove(0).map(drop),
+            batch.unwrap().remove(0).map(drop),
             replay(&world.pool, &refused, async |tx| record(tx, "m").await).await.map(drop),
             deliver_each(&world.pool, after_a_valid_one(), async |tx, _| record(tx, "m").await).await.map(drop),
             refused.stored_key().map(drop),

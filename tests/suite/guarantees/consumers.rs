@@ -6,6 +6,7 @@ use idempotent_runtime::{Claim, Error, Outcome, catalog, deliver, idempotent};
 use sqlx::Transaction;
 
 use crate::Db;
+use crate::suite::harness::batches::each_result;
 use crate::suite::harness::{World, record};
 
 mod billing {
@@ -134,7 +135,7 @@ async fn a_generic_handler_does_not_collide_with_itself() {
 async fn a_batch_function_does_not_collide_with_its_handler() {
     let world = World::new().await;
     assert!(mail::remind(&world.pool, 1).await.unwrap().is_processed());
-    let results = mail::remind_all(&world.pool, &[1, 2]).await.unwrap();
+    let results = each_result(mail::remind_all(&world.pool, &[1, 2]).await).unwrap();
     assert!(matches!(results[..], [Ok(Outcome::Duplicate), Ok(Outcome::Processed(()))]), "{results:?}");
     assert_eq!(world.effects().await, 2);
 }

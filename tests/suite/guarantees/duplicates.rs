@@ -1,11 +1,12 @@
 //! Duplicates are logged and counted, and no other failure is reported as `Duplicate`.
 
-use idempotent_runtime::{Claim, Error, Outcome, deliver, deliver_batch, idempotent, migrate, position_of, purge};
+use idempotent_runtime::{Claim, Error, Outcome, deliver, idempotent, migrate, position_of, purge};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use servers::log;
 use sqlx::Transaction;
 
 use crate::Db;
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::{World, claim, record};
 
 #[idempotent(key = "{id}", sender = "stripe")]
@@ -33,7 +34,7 @@ async fn duplicates_are_logged_and_counted() {
     for _ in 0..2 {
         deliver(&world.pool, &record, async |_| -> sqlx::Result<()> { Ok(()) }).await.unwrap();
     }
-    let _ = deliver_batch(&world.pool, [Claim::new("tests.in_batch", 1)], async |_, _| -> sqlx::Result<()> { Ok(()) })
+    deliver_batch(&world.pool, [Claim::new("tests.in_batch", 1)], async |_, _| -> sqlx::Result<()> { Ok(()) })
         .await
         .unwrap();
 

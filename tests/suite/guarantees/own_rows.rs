@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use idempotent_runtime::{
     Claim, Error, Isolation, Outcome, Ties, deliver, deliver_each, join, join_each, join_replay, position_of, purge,
-    replay, replay_batch, testing,
+    replay, testing,
 };
 use sqlx::{AssertSqlSafe, Executor as _};
 
+use crate::suite::harness::batches::replay_batch;
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, claim};
 use crate::{Db, KEY};

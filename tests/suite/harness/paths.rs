@@ -1,13 +1,10 @@
 //! The ways to deliver a message, which apply its options and write its rows with different code and statements.
 
-use idempotent_runtime::{
-    Claim, Disposition, Outcome, deliver, deliver_batch, deliver_each, join, join_each, join_replay, replay,
-    replay_batch,
-};
+use idempotent_runtime::{Claim, Disposition, Outcome, deliver, deliver_each, join, join_each, join_replay, replay};
 use sqlx::Pool;
 
 use crate::Db;
-use crate::suite::harness::batches::Results;
+use crate::suite::harness::batches::{Results, deliver_batch, replay_batch};
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World};
 
@@ -126,8 +123,8 @@ impl Path {
                 tx.commit().await?;
                 return Ok(batch?.outcomes.into_iter().map(Ok).collect());
             }
-            Self::Batch => results = deliver_batch(pool, claims.iter().cloned().map(Ok), for_batch).await?.into(),
-            Self::ReplayBatch => results = replay_batch(pool, claims.iter().cloned().map(Ok), for_batch).await?.into(),
+            Self::Batch => results = deliver_batch(pool, claims.iter().cloned().map(Ok), for_batch).await?,
+            Self::ReplayBatch => results = replay_batch(pool, claims.iter().cloned().map(Ok), for_batch).await?,
         }
         Ok(results.into_iter().map(without_value).collect())
     }

@@ -5,12 +5,13 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, deliver_batch};
+use idempotent_runtime::Claim;
 use servers::{Cut, FrozenClock, Proxy, eventually};
 use sqlx::mysql::MySqlPoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _, MySqlPool};
 use tokio::time::{advance, resume, sleep};
 
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::{World, beginning_with};
 
 const SNAPSHOT_ISOLATION: &str = "SET @none = NULL /*M! , innodb_snapshot_isolation = 1 */";
@@ -76,7 +77,7 @@ async fn the_turn_ends_with_the_transaction_and_not_before() {
     for (call, result) in [("a", true), ("a", true), ("b", false)] {
         let handler =
             async |_: &mut sqlx::MySqlTransaction<'_>, _| result.then_some(()).ok_or(sqlx::Error::RowNotFound);
-        let _ = Box::pin(deliver_batch(&pool, claims(call, 2), handler)).await.unwrap();
+        Box::pin(deliver_batch(&pool, claims(call, 2), handler)).await.unwrap();
         assert!(!is_turn_taken(&world).await, "{call}");
     }
 
@@ -112,7 +113,7 @@ async fn a_batch_ends_its_turn_before_it_returns_and_keeps_its_connection() {
     let first_session = session().await;
     for kind in ["new messages", "duplicates"] {
         let _ = proxy.take_sent_bytes();
-        let _ = Box::pin(deliver_batch(&pool, claims("m", 2), async |_, _| sqlx::Result::<()>::Ok(()))).await.unwrap();
+        Box::pin(deliver_batch(&pool, claims("m", 2), async |_, _| sqlx::Result::<()>::Ok(()))).await.unwrap();
         let sent = String::from_utf8_lossy(&proxy.take_sent_bytes()).into_owned();
         assert_eq!((sent.matches("get_lock").count(), sent.matches("release_lock").count()), (1, 1), "{kind}");
         assert_eq!(session().await, first_session, "{kind}");
@@ -120,7 +121,7 @@ async fn a_batch_ends_its_turn_before_it_returns_and_keeps_its_connection() {
 
     // If the server refuses to end the turn, closing the connection does.
     proxy.rewrite("release_lock", "unknown_name");
-    let _ = Box::pin(deliver_batch(&pool, claims("last", 2), async |_, _| sqlx::Result::<()>::Ok(()))).await.unwrap();
+    Box::pin(deliver_batch(&pool, claims("last", 2), async |_, _| sqlx::Result::<()>::Ok(()))).await.unwrap();
     assert_ne!(session().await, first_session);
     resume();
     eventually("the turn has ended", async || !is_turn_taken(&world).await).await;
@@ -137,5 +138,5 @@ async fn a_lone_message_that_has_lost_a_deadlock_takes_a_turn() {
         }
         Ok::<_, sqlx::Error>(is_turn_taken(&world).await)
     });
-    assert_eq!(Vec::from(batch.await.unwrap()).remove(0).unwrap().value(), Some(true));
+    assert_eq!(batch.await.unwrap().remove(0).unwrap().value(), Some(true));
 }

@@ -1,10 +1,11 @@
 //! The number and size of a batch's statements.
 
-use idempotent_runtime::{Claim, Outcome, deliver_each, replay_batch};
+use idempotent_runtime::{Claim, Outcome, deliver_each};
 use servers::Server;
 use sqlx::pool::PoolOptions;
 use sqlx::{Executor as _, MySqlPool, Row as _};
 
+use crate::suite::harness::batches::replay_batch;
 use crate::suite::harness::{World, claim};
 
 #[tokio::test]

@@ -1,10 +1,11 @@
 //! A claim is durable by the time its duplicate is acknowledged, at the cost of a write only where one is needed.
 
-use idempotent_runtime::{Outcome, deliver_batch, deliver_each, join, migrate};
+use idempotent_runtime::{Outcome, deliver_each, join, migrate};
 use servers::Server;
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _, MySqlPool, Row as _};
 
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::{claim, deliver_to};
 
 #[derive(Clone, Copy, Debug)]
@@ -33,13 +34,11 @@ async fn deliver(pool: &MySqlPool, mode: Mode, key: &str) -> Outcome<()> {
         }
         Mode::Batch => {
             let claims = [Ok(claim(key)), Ok(claim(key))];
-            Vec::from(deliver_batch(pool, claims, async |_, _| succeed()).await.unwrap()).remove(0).unwrap()
+            deliver_batch(pool, claims, async |_, _| succeed()).await.unwrap().remove(0).unwrap()
         }
         Mode::FailingBatch => {
             let claims = [Ok(claim(key)), Ok(claim("failing"))];
-            Vec::from(deliver_batch(pool, claims, async |_, _| Err(sqlx::Error::RowNotFound)).await.unwrap())
-                .remove(0)
-                .unwrap()
+            deliver_batch(pool, claims, async |_, _| Err(sqlx::Error::RowNotFound)).await.unwrap().remove(0).unwrap()
         }
         Mode::Join => {
             let mut tx = pool.begin().await.unwrap();

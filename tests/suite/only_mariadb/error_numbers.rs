@@ -1,10 +1,11 @@
 //! Errors that depend on a table's definition mean the same by hand, singly, with `join` and in a batch.
 
 use idempotent_runtime::Disposition::{self, DeadLetter, Retry};
-use idempotent_runtime::{Claim, Isolation, deliver_batch, http_status, is_transient, join};
+use idempotent_runtime::{Claim, Isolation, http_status, is_transient, join};
 use sqlx::{Executor as _, MySqlPool};
 
 use crate::DriverError;
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, claim, deliver_to, record};
 
@@ -33,7 +34,7 @@ async fn errors_of(
     let keys = ["before", "m", "after"];
     let claims = [claim("before"), in_batch, claim("after")];
     let batch = deliver_batch(&world.pool, claims.map(Ok), async |tx, index| handler(tx, keys[index]).await);
-    let mut results = Vec::from(Box::pin(batch).await.unwrap());
+    let mut results = Box::pin(batch).await.unwrap();
     assert_eq!(labels(&results), ["processed", "failed", "processed"]);
 
     assert_eq!((world.effects().await, world.claims().await), (3, 3));

@@ -1,9 +1,10 @@
 //! After a body has cancelled a ping, sqlx gives each request the reply to the one before it.
 
-use idempotent_runtime::{Outcome, position_of, replay, replay_batch, testing};
+use idempotent_runtime::{Outcome, position_of, replay, testing};
 use sqlx::Connection as _;
 use sqlx::pool::PoolOptions;
 
+use crate::suite::harness::batches::replay_batch;
 use crate::suite::harness::cancelled_join::{cancel_join, inner_claims};
 use crate::suite::harness::paths::Path;
 use crate::suite::harness::results::labels;

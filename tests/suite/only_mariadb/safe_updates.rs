@@ -1,7 +1,8 @@
 //! The library's `UPDATE` and `DELETE` statements under `sql_safe_updates`. `tests/engines` runs the whole suite that way.
 
-use idempotent_runtime::{Claim, Outcome, deliver_batch, deliver_each, join, join_each, purge, replay};
+use idempotent_runtime::{Claim, Outcome, deliver_each, join, join_each, purge, replay};
 
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, beginning_with, claim, record};
 

@@ -5,10 +5,11 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use idempotent_runtime::{Claim, Error, Outcome, deliver, join_replay, position_of, replay, replay_batch, testing};
+use idempotent_runtime::{Claim, Error, Outcome, deliver, join_replay, position_of, replay, testing};
 use sqlx::mysql::{MySqlConnectOptions, MySqlPoolOptions};
 use sqlx::{Acquire as _, AssertSqlSafe, Executor as _, MySqlConnection, MySqlPool};
 
+use crate::suite::harness::batches::replay_batch;
 use crate::suite::harness::cancelled_join::{cancel_join, inner_claims};
 use crate::suite::harness::paths::Path;
 use crate::suite::harness::results::labels;

@@ -7,6 +7,7 @@ use sqlx::PgTransaction;
 use tokio::time::timeout;
 
 use super::purge_in::{add_tenant, claims};
+use crate::suite::harness::batches::each_result;
 use crate::suite::harness::{World, beginning_with, claim};
 
 const TENANTS: i64 = 12;
@@ -78,7 +79,7 @@ async fn batch_and_purge_span_workers() {
     let mut events = (0..TENANTS).map(|tenant| Credit { tenant, id: 1 }).collect::<Vec<_>>();
     events[5].id = 100;
     for expected in [Outcome::Processed(1), Outcome::Replayed(1)] {
-        let mut results = Vec::from(credit_tenants(&world.pool, &events).await.unwrap());
+        let mut results = each_result(credit_tenants(&world.pool, &events).await).unwrap();
         assert!(results.remove(5).unwrap_err().as_database_error().unwrap().is_check_violation());
         for result in results {
             assert_eq!(result.unwrap(), expected);

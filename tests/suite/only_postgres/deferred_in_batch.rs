@@ -2,11 +2,11 @@
 
 use std::collections::HashSet;
 
-use idempotent_runtime::{Claim, deliver_batch};
+use idempotent_runtime::Claim;
 use servers::{Cut, Proxy, log};
 use sqlx::{Executor as _, PgPool};
 
-use crate::suite::harness::batches::reasons_for_not_sharing;
+use crate::suite::harness::batches::{deliver_batch, reasons_for_not_sharing};
 use crate::suite::harness::{World, record};
 
 #[tokio::test]
@@ -16,7 +16,7 @@ async fn smaller_batches_find_the_message_that_violates_a_deferred_constraint() 
     let effects = ["a", "b", "c", "d", "a", "e", "f"];
     let claims = (0..effects.len()).map(|id| Claim::new("tests", id));
     let batch = deliver_batch(&world.pool, claims, async |tx, index| record(tx, effects[index]).await);
-    let mut results = Vec::from(batch.await.unwrap());
+    let mut results = batch.await.unwrap();
     assert!(results.remove(4).unwrap_err().as_database_error().unwrap().is_unique_violation());
     assert!(results.into_iter().all(|result| result.unwrap().is_processed()));
     assert_eq!((world.effects().await, world.claims().await), (6, 6));

@@ -1,10 +1,10 @@
 //! sqlx may rename its savepoints in any release. A proxy renames them here.
 
-use idempotent_runtime::{Claim, deliver_batch};
+use idempotent_runtime::Claim;
 use servers::{Proxy, log};
 use sqlx::{Connection as _, PgPool};
 
-use crate::suite::harness::batches::reasons_for_not_sharing;
+use crate::suite::harness::batches::{deliver_batch, reasons_for_not_sharing};
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, drop_after, record};
 

@@ -1,8 +1,9 @@
 //! Handlers that change their role and `search_path`.
 
-use idempotent_runtime::{Outcome, join_replay, migrate_in, replay, replay_batch};
+use idempotent_runtime::{Outcome, join_replay, migrate_in, replay};
 use sqlx::{Connection as _, Executor as _, PgTransaction};
 
+use crate::suite::harness::batches::replay_batch;
 use crate::suite::harness::cancelled_join::{cancel_join, inner_claims};
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, claim, deliver_to};

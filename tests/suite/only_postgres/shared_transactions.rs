@@ -3,10 +3,11 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, deliver_batch};
+use idempotent_runtime::Claim;
 use servers::FrozenClock;
 use sqlx::{Connection as _, Executor as _};
 
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, drop_after, record, slow_attempts};
 
@@ -119,7 +120,7 @@ async fn a_cancelled_nested_commit_undoes_no_other_message_after_a_long_time_wit
     let world = World::new().await;
     let _clock = FrozenClock::start();
     let earlier = (0..40).map(|index| Claim::new("tests", ("earlier", index)));
-    let _ = deliver_batch(&world.pool, earlier, async |_, _| sqlx::Result::<()>::Ok(())).await.unwrap();
+    deliver_batch(&world.pool, earlier, async |_, _| sqlx::Result::<()>::Ok(())).await.unwrap();
 
     let batch = deliver_batch(&world.pool, claims(3), async |tx, index| {
         record(tx, "m").await?;

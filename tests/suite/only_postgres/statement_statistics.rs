@@ -2,10 +2,11 @@
 
 use std::time::SystemTime;
 
-use idempotent_runtime::{Claim, deliver, deliver_batch, join, join_replay, migrate, purge, replay};
+use idempotent_runtime::{Claim, deliver, join, join_replay, migrate, purge, replay};
 use servers::Server;
 use sqlx::{Executor as _, PgPool};
 
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::{Tx, WEEK};
 
 const OK: sqlx::Result<()> = Ok(());
@@ -27,7 +28,7 @@ async fn send_traffic(pool: &PgPool, round: i64) -> sqlx::Result<()> {
         tx.commit().await?;
 
         let claims = (0..=round).map(|index| Claim::new("batch", (round, index)));
-        let _ = deliver_batch(pool, claims, async |tx, _| join_twice(tx, fastrand::i64(..)).await).await?;
+        deliver_batch(pool, claims, async |tx, _| join_twice(tx, fastrand::i64(..)).await).await?;
     }
     purge(pool).await.map(drop)
 }

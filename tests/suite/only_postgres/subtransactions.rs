@@ -4,12 +4,12 @@ use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use idempotent_runtime::{Claim, deliver_batch, join};
+use idempotent_runtime::{Claim, join};
 use servers::{FrozenClock, log};
 use sqlx::{Connection as _, Executor as _};
 use tokio::time::resume;
 
-use crate::suite::harness::batches::reasons_for_not_sharing;
+use crate::suite::harness::batches::{deliver_batch, reasons_for_not_sharing};
 use crate::suite::harness::{Tx, World, record};
 
 /// Each open subtransaction that has written holds one of these locks, and so does the transaction itself.

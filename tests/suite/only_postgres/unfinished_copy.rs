@@ -1,12 +1,13 @@
 //! After an unfinished `COPY`, sqlx gives each request the previous one's reply. Such a connection is never used again.
 
 use futures_util::TryStreamExt as _;
-use idempotent_runtime::{Disposition, Error, deliver_batch, is_transient, join};
+use idempotent_runtime::{Disposition, Error, is_transient, join};
 use servers::{Cut, Proxy, Server, eventually};
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgPool};
 use tokio::time::{Instant, pause};
 
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, claim, deliver_to, drop_after, record};
 

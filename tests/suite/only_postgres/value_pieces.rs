@@ -1,11 +1,12 @@
 //! A batch sends its replay values in pieces, because the server needs several times the size of a request.
 
-use idempotent_runtime::{Claim, Outcome, migrate_in, replay_batch};
+use idempotent_runtime::{Claim, Outcome, migrate_in};
 use servers::{Cut, FrozenClock, Proxy};
 use sqlx::pool::PoolOptions;
 use sqlx::{Executor as _, PgPool};
 use tokio::time::resume;
 
+use crate::suite::harness::batches::replay_batch;
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, record};
 

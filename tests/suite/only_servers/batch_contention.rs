@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use idempotent_runtime::{Outcome, deliver_batch, idempotent};
+use idempotent_runtime::{Outcome, idempotent};
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Pool, Transaction};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use crate::Db;
+use crate::suite::harness::batches::{deliver_batch, each_result};
 use crate::suite::harness::results::labels;
 use crate::suite::harness::tables::DATABASE;
 use crate::suite::harness::{Tx, World, beginning_with, claim, random, settings};
@@ -70,7 +71,7 @@ async fn assert_workers_finish(transfers: &[Transfer], queues: Vec<&[Transfer]>)
         let before = settings(&pool).await;
         let mut processed = 0;
         for batch in queue.chunks(12) {
-            let results = Box::pin(move_cents(&pool, batch)).await.unwrap();
+            let results = each_result(Box::pin(move_cents(&pool, batch)).await).unwrap();
             processed += results.into_iter().map(Result::unwrap).filter(Outcome::is_processed).count();
         }
         assert_eq!(settings(&pool).await, before);
@@ -154,12 +155,13 @@ async fn stalled_batch_does_not_block_an_independent_one() {
         // The batches are spread out, so that they meet each way in which the stalled one waits.
         for round in 1..=10 {
             let transfers = [0, 1].map(|id| Transfer { id: 2 * round + id, payer: 2, payee: 3 });
-            assert_eq!(labels(&Box::pin(move_cents(&world.pool, &transfers)).await?), ["processed"; 2]);
+            assert_eq!(labels(&each_result(Box::pin(move_cents(&world.pool, &transfers)).await)?), ["processed"; 2]);
             sleep(Duration::from_millis(100)).await;
         }
         holder.commit().await
     };
-    let both = async { tokio::try_join!(Box::pin(move_cents(&world.pool, &stalled)), independent) };
+    let stalled = async { each_result(Box::pin(move_cents(&world.pool, &stalled)).await) };
+    let both = async { tokio::try_join!(stalled, independent) };
     let (results, ()) = timeout(Duration::from_secs(40), both).await.expect("a batch was blocked").unwrap();
     assert_eq!(labels(&results), ["processed"; 2]);
 }

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use idempotent_runtime::Isolation::{self, ReadCommitted, RepeatableRead, Serializable};
-use idempotent_runtime::{Claim, Disposition, deliver, deliver_batch};
+use idempotent_runtime::{Claim, Disposition, deliver};
 use sqlx::{AssertSqlSafe, Executor as _, Pool};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use crate::Db;
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::{Tx, World, beginning_with, claim};
 
 const IS_INNODB: bool = matches!(<Db as sqlx::Database>::NAME.as_bytes(), b"MySQL");

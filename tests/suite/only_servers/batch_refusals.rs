@@ -2,13 +2,13 @@
 
 use std::cell::Cell;
 
-use idempotent_runtime::{Claim, Error, deliver_batch};
+use idempotent_runtime::{Claim, Error};
 use servers::{FrozenClock, Proxy, log};
 use sqlx::Pool;
 use sqlx::pool::PoolOptions;
 
 use crate::Db;
-use crate::suite::harness::batches::reasons_for_not_sharing;
+use crate::suite::harness::batches::{deliver_batch, reasons_for_not_sharing};
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, record, settings};
 

@@ -4,14 +4,14 @@ use std::cell::Cell;
 use std::future::pending;
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, Isolation, deliver_batch};
+use idempotent_runtime::{Claim, Isolation};
 use servers::{FrozenClock, log};
 use sqlx::{AssertSqlSafe, Executor as _};
 use tokio::sync::Notify;
 use tokio::time::advance;
 
 use crate::Db;
-use crate::suite::harness::batches::reasons_for_not_sharing;
+use crate::suite::harness::batches::{deliver_batch, reasons_for_not_sharing};
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, claim, drop_after, record};
 

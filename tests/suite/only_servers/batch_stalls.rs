@@ -3,12 +3,12 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, Isolation, deliver_batch};
+use idempotent_runtime::{Claim, Isolation};
 use servers::{FrozenClock, log};
 use sqlx::Executor as _;
 use tokio::time::{resume, timeout};
 
-use crate::suite::harness::batches::reasons_for_not_sharing;
+use crate::suite::harness::batches::{deliver_batch, reasons_for_not_sharing};
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, record};
 

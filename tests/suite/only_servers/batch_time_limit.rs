@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::future::pending;
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, Disposition, Error, Outcome, deliver, deliver_batch};
+use idempotent_runtime::{Claim, Disposition, Error, Outcome, deliver};
 use servers::{Cut, FrozenClock, Proxy, eventually, log};
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Pool};
@@ -13,7 +13,7 @@ use tokio::time::{resume, timeout};
 use url::Url;
 
 use crate::Db;
-use crate::suite::harness::batches::{Results, exhaust_pool};
+use crate::suite::harness::batches::{Results, deliver_batch, exhaust_pool};
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, drop_after, record};
 
@@ -57,7 +57,7 @@ async fn deliver_claims_stalling(
         }
         Ok(())
     });
-    timeout(limit, Box::pin(batch)).await.expect("the batch stalled").map(Vec::from)
+    timeout(limit, Box::pin(batch)).await.expect("the batch stalled")
 }
 
 async fn assert_all_processed(world: &World, results: &[sqlx::Result<Outcome<()>>]) {

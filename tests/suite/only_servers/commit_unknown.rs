@@ -1,11 +1,12 @@
 //! A lost reply to COMMIT returns `CommitUnknown`, which a redelivery resolves.
 
-use idempotent_runtime::{Claim, Disposition, Error, deliver_batch};
+use idempotent_runtime::{Claim, Disposition, Error};
 use servers::{Cut, FrozenClock, Proxy};
 use sqlx::pool::PoolOptions;
 use tokio::time::resume;
 
 use crate::Db;
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::results::labels;
 use crate::suite::harness::wrappers::{assert_classified, is_aborted_connection, reported_cause};
 use crate::suite::harness::{World, deliver_to, record};

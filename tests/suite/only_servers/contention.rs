@@ -4,11 +4,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use idempotent_runtime::{Claim, Disposition, Error, Isolation, Outcome, deliver, deliver_batch, deliver_each, join};
+use idempotent_runtime::{Claim, Disposition, Error, Isolation, Outcome, deliver, deliver_each, join};
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _};
 use tokio::sync::Barrier;
 
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::held_claims::{assert_gives_up_after, hold};
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{Tx, World, claim, record};

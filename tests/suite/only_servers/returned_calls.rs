@@ -3,12 +3,13 @@
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use idempotent_runtime::{Claim, deliver, deliver_batch, deliver_each, position_of, replay};
+use idempotent_runtime::{Claim, deliver, deliver_each, position_of, replay};
 use sqlx::pool::PoolOptions;
 use sqlx::{Executor as _, Pool};
 use tokio::runtime::Builder;
 
 use crate::Db;
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{WEEK, World, claim, record};
 

@@ -2,13 +2,14 @@
 
 use std::time::{Duration, SystemTime};
 
-use idempotent_runtime::{Claim, Isolation, deliver, deliver_batch, deliver_each, join, replay};
+use idempotent_runtime::{Claim, Isolation, deliver, deliver_each, join, replay};
 use servers::Proxy;
 use sqlx::Pool;
 use sqlx::pool::PoolOptions;
 use tokio::time::sleep;
 
 use crate::Db;
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::{WEEK, World, claim};
 
 const OK: sqlx::Result<()> = Ok(());

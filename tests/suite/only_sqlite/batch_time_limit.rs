@@ -3,12 +3,13 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, deliver_batch, migrate};
+use idempotent_runtime::{Claim, migrate};
 use servers::FrozenClock;
 use sqlx::sqlite::SqlitePoolOptions;
 use tokio::task::yield_now;
 use tokio::time::advance;
 
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, record};
 

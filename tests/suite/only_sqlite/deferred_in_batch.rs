@@ -2,13 +2,13 @@
 
 use std::cell::Cell;
 
-use idempotent_runtime::{Claim, deliver_batch};
+use idempotent_runtime::Claim;
 use servers::log;
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _};
 
 use crate::suite::harness::World;
-use crate::suite::harness::batches::reasons_for_not_sharing;
+use crate::suite::harness::batches::{deliver_batch, reasons_for_not_sharing};
 use crate::suite::harness::results::labels;
 
 #[tokio::test]

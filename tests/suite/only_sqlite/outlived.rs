@@ -2,12 +2,11 @@
 
 use std::cell::Cell;
 
-use idempotent_runtime::{
-    Claim, Disposition, Error, deliver_batch, idempotent, is_transient, join, join_replay, replay,
-};
+use idempotent_runtime::{Claim, Disposition, Error, idempotent, is_transient, join, join_replay, replay};
 use servers::{FrozenClock, log};
 use sqlx::{Executor as _, SqliteConnection};
 
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::payout::{assert_paid_once, bank, pay_carelessly};
 use crate::suite::harness::{Tx, World, beginning_with, claim, deliver_to, record};
 

@@ -7,6 +7,7 @@ use sqlx::Transaction;
 
 use crate::Db;
 use crate::suite::harness::World;
+use crate::suite::harness::batches::each_result;
 use crate::suite::harness::results::labels;
 
 struct Parcel {
@@ -39,7 +40,7 @@ async fn each_run_gets_the_claim_of_its_message() {
         Parcel { ids: vec![(1, 2), (7, 8)], headers: [("shop", "south")].into(), route: "sea" },
     ];
     assert_eq!(identify_parcel(&world.pool, &parcels[0]).await.unwrap().value().unwrap(), "north 3 AIR");
-    let mut results = Vec::from(identify_parcels(&world.pool, &parcels).await.unwrap());
+    let mut results = each_result(identify_parcels(&world.pool, &parcels).await).unwrap();
     assert_eq!(labels(&results), ["duplicate", "MissingKey", "MissingKey", "processed"]);
     assert_eq!(results.remove(3).unwrap().value().unwrap(), "south 7 SEA");
 }

@@ -1,11 +1,12 @@
 //! `isolation`: the level at which a body runs. On SQLite, that is always serializable.
 
 use idempotent_runtime::Isolation::{self, ReadCommitted, RepeatableRead, Serializable};
-use idempotent_runtime::{Claim, deliver_batch, deliver_each, idempotent, join_each};
+use idempotent_runtime::{Claim, deliver_each, idempotent, join_each};
 use servers::FrozenClock;
 use sqlx::{Database as _, Transaction};
 
 use crate::Db;
+use crate::suite::harness::batches::{deliver_batch, each_result};
 use crate::suite::harness::{Tx, World, beginning_with, claim};
 
 const COMMITTED: &str = "read committed";
@@ -90,7 +91,7 @@ async fn the_attributes_level_replaces_the_connections_for_one_call() {
         let pool = &world.pool;
         for (result, expected) in [
             (at_read_committed(pool, &world, 1).await, COMMITTED),
-            (Vec::from(all_at_read_committed(pool, &world, &[2, 3]).await.unwrap()).remove(1), COMMITTED),
+            (each_result(all_at_read_committed(pool, &world, &[2, 3]).await).unwrap().remove(1), COMMITTED),
             (at_repeatable_read(pool, &world, 1).await, REPEATABLE),
             (at_serializable(pool, &world, 1).await, SERIALIZABLE),
             (at_default_level(pool, &world, 1).await, default),

@@ -9,6 +9,7 @@ use servers::{eventually, log};
 use sqlx::Transaction;
 
 use crate::Db;
+use crate::suite::harness::batches::each_result;
 use crate::suite::harness::clock::{age_claims, assert_is_kept_for, expiry, now};
 use crate::suite::harness::paths::PATHS;
 use crate::suite::harness::{World, advance_clock, claim};
@@ -57,7 +58,7 @@ async fn a_claim_is_kept_for_the_retention_in_each_unit() {
     tx.commit().await.unwrap();
     keep_hours(&world.pool, vec!["first", "3h"]).await.unwrap();
     keep_days(&world.pool, "36500d").await.unwrap();
-    let _ = keep_all_weeks(&world.pool, &["first", "2w"]).await.unwrap();
+    each_result(keep_all_weeks(&world.pool, &["first", "2w"]).await).unwrap();
 
     for (key, retention) in [
         ("default", 3_153_600_000_000),

@@ -5,6 +5,7 @@ use sqlx::Transaction;
 
 use super::sequence::Order;
 use crate::Db;
+use crate::suite::harness::batches::each_result;
 use crate::suite::harness::paths::{PATHS, Path, assert_is_misuse};
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{World, claim, record};
@@ -46,7 +47,7 @@ async fn a_tie_runs_only_if_the_attribute_says_so() {
         assert_eq!(default_ties(&world.pool, 1, change).await.unwrap().as_str(), expected, "{change:?}");
         assert_eq!(skip_ties(&world.pool, 1, change).await.unwrap().as_str(), expected, "{change:?}");
     }
-    assert_eq!(labels(&skip_all_ties(&world.pool, 2, &CHANGES).await.unwrap()), IF_TIES_SKIP);
+    assert_eq!(labels(&each_result(skip_all_ties(&world.pool, 2, &CHANGES).await).unwrap()), IF_TIES_SKIP);
     let batch = run_ties(&world.pool, 1, CHANGES.into()).await.unwrap();
     assert_eq!(batch.output.unwrap(), [("a", 5), ("b", 5), ("d", 6)]);
 }

@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 use std::fmt::{Debug, Write as _};
 use std::sync::Arc;
 
-use idempotent_runtime::{
-    Claim, Disposition, Error, Outcome, UnixSeconds, idempotent, join_replay, replay, replay_batch,
-};
+use idempotent_runtime::{Claim, Disposition, Error, Outcome, UnixSeconds, idempotent, join_replay, replay};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 use serde_json::{Value, json};
 use sqlx::{Pool, Transaction};
 
 use crate::Db;
+use crate::suite::harness::batches::replay_batch;
 use crate::suite::harness::{World, claim, parents_database};
 
 const TOKEN: &str = "sk_live_token";

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex};
 
-use idempotent_runtime::{Claim, Error, deliver, deliver_batch, deliver_each};
+use idempotent_runtime::{Claim, Error, deliver, deliver_each};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id};
 use tracing_subscriber::Registry;
@@ -11,6 +11,7 @@ use tracing_subscriber::fmt::format::FmtSpan;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
 
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::{World, claim, parents_database};
 
 async fn assert_passes_alone(test: &str) {
@@ -37,7 +38,7 @@ async fn each_message_has_a_span_and_each_failure_an_event() {
         let _ = deliver(&pool, &claim("a\nb").sender("stripe"), async |_| handle(succeeds)).await;
     }
     let claims = ["first", "second"].map(|key| Claim::new("tests", key));
-    let _ = deliver_batch(&pool, claims, async |_, index| handle(index == 1)).await.unwrap();
+    deliver_batch(&pool, claims, async |_, index| handle(index == 1)).await.unwrap();
     for _ in 0..2 {
         let messages = ["second", "third", "fourth"].map(|key| (claim(key), ())).into();
         deliver_each(&pool, messages, async |_, _| handle(true)).await.unwrap();
@@ -91,7 +92,7 @@ async fn the_count_of_a_batch_is_a_signed_integer() {
     tracing_subscriber::registry().with(counts.clone()).init();
 
     let claims = ["a", "b"].map(|key| Claim::new("tests", key));
-    let _ = deliver_batch(&pool, claims, async |_, _| Ok::<_, sqlx::Error>(())).await.unwrap();
+    deliver_batch(&pool, claims, async |_, _| Ok::<_, sqlx::Error>(())).await.unwrap();
     let messages = ["c", "d", "e"].map(|key| (claim(key), ())).into();
     deliver_each(&pool, messages, async |_, _| Ok::<_, sqlx::Error>(())).await.unwrap();
     assert_eq!(*counts.0.lock().unwrap(), [2, 3]);

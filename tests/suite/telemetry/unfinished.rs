@@ -5,11 +5,12 @@ use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use idempotent_runtime::{Claim, deliver, deliver_batch, deliver_each, join};
+use idempotent_runtime::{Claim, deliver, deliver_each, join};
 use servers::log;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::counters::count_outcomes;
 use crate::suite::harness::{World, claim, claim_in};
 

@@ -20,7 +20,7 @@ async fn record(tx: &mut SqliteTransaction<'_>, index: usize) -> sqlx::Result<()
 }
 
 /// Returns whether `call` panics on every attempt.
-async fn is_given_up<T>(call: impl AsyncFn() -> sqlx::Result<T>) -> bool {
+async fn is_given_up<T, E: std::fmt::Debug>(call: impl AsyncFn() -> Result<T, E>) -> bool {
     for _ in 0..MAX_ATTEMPTS {
         if let Ok(result) = AssertUnwindSafe(call()).catch_unwind().await {
             result.unwrap();

@@ -2,12 +2,13 @@
 
 use std::collections::HashSet;
 
-use idempotent_runtime::{Disposition, Error, Outcome, deliver, deliver_batch, replay, replay_batch};
+use idempotent_runtime::{Disposition, Error, Outcome, deliver, replay};
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Database};
 
 use super::script::Message;
 use crate::Db;
+use crate::suite::harness::batches::{deliver_batch, replay_batch};
 use crate::suite::harness::{Tx, World};
 
 pub(super) const DATABASE: &str = <Db as Database>::NAME;
@@ -73,7 +74,7 @@ impl Shop {
         } else {
             Box::pin(deliver_batch(&self.world.pool, claims, handler)).await
         };
-        results.unwrap_or_else(|error| panic!("the whole batch failed: {error}\n{}", list(messages))).into()
+        results.unwrap_or_else(|error| panic!("the whole batch failed: {error}\n{}", list(messages)))
     }
 
     pub(super) async fn effects_of(&self, key: &str) -> i64 {

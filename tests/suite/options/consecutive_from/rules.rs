@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use sqlx::Transaction;
 
 use crate::Db;
+use crate::suite::harness::batches::each_result;
 use crate::suite::harness::paths::PATHS;
 use crate::suite::harness::{World, claim, random, record};
 
@@ -83,7 +84,7 @@ async fn submit(world: &World, claim: Claim) -> sqlx::Result<Outcome<()>> {
 }
 
 async fn submit_batch(world: &World, account: u32, pairs: &[(char, i64)]) -> Vec<String> {
-    book_entries(&world.pool, account, &entries(pairs)).await.unwrap().into_iter().map(describe).collect()
+    each_result(book_entries(&world.pool, account, &entries(pairs)).await).unwrap().into_iter().map(describe).collect()
 }
 
 /// Delivers keyed messages to account 7 one at a time, and checks what each leaves in the database.
@@ -148,7 +149,7 @@ async fn the_rules_hold_with_join_even_if_the_caller_commits_after_an_error() {
 #[tokio::test]
 async fn the_rules_hold_with_batch() {
     let world = World::new().await;
-    let book = async |entry| Vec::from(book_entries(&world.pool, 7, &[entry, entry]).await.unwrap()).remove(0);
+    let book = async |entry| each_result(book_entries(&world.pool, 7, &[entry, entry]).await).unwrap().remove(0);
     assert_rules(&world, "tests.book_entry", book).await;
 }
 

@@ -19,6 +19,7 @@ use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::{sleep, timeout};
 
 use crate::Db;
+use crate::suite::harness::batches::each_result;
 use crate::suite::harness::{World, parents_database, random};
 
 /// SQLite has one writer, so it gets fewer versions, and the kills come more often.
@@ -186,7 +187,7 @@ async fn work(pool: &Pool<Db>) {
         let mut entries: Vec<Entry> = serde_json::from_str(&line.unwrap()).unwrap();
         let results = match &entries[..] {
             [entry] => Ok(vec![count_entry(pool, entry).await]),
-            _ => count_entries(pool, &entries).await.map(Vec::from),
+            _ => each_result(count_entries(pool, &entries).await),
         };
         if let Ok(results) = results.map_err(assert_retryable) {
             let mut results = results.into_iter();

@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, advance, pause, resume};
 
 use crate::Db;
+use crate::suite::harness::batches::each_result;
 use crate::suite::harness::held_claims::hold;
 use crate::suite::harness::paths::PATHS;
 use crate::suite::harness::{Tx, World, advance_clock, claim, claim_in, counting_attempts};
@@ -105,7 +106,7 @@ async fn attempts(millis: u64, world: &World, call: Call) -> usize {
 async fn a_call_on_a_pool_tries_until_its_wait_has_passed() {
     let mut table: Vec<(u64, Call)> = vec![
         (1_250, |pool| Box::pin(async { wait_millis(pool, "held").await.map(drop) })),
-        (8_000, |pool| Box::pin(async { Vec::from(all_wait_seconds(pool, &["held"]).await?).remove(0).map(drop) })),
+        (8_000, |pool| Box::pin(async { each_result(all_wait_seconds(pool, &["held"]).await)?.remove(0).map(drop) })),
         (7_000, |pool| Box::pin(async { deliver_each(pool, mixed_waits(), async |_, _| Ok(())).await.map(drop) })),
     ];
     // SQLite's default is the connection's `busy_timeout`.

@@ -7,13 +7,14 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
-use idempotent_runtime::{Error, Outcome, deliver, deliver_batch, idempotent, join};
+use idempotent_runtime::{Error, Outcome, deliver, idempotent, join};
 use servers::eventually;
 use sqlx::Transaction;
 use sqlx::error::DatabaseError;
 use tokio::time::sleep;
 
 use crate::Db;
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::held_claims::{SLACK, assert_gives_up_after, hold};
 use crate::suite::harness::results::labels;
 use crate::suite::harness::{

@@ -1,26 +1,39 @@
-//! Makes rustdoc show a generated parameter such as `__pool` as `pool`.
+//! Makes rustdoc show the signature that a reader expects, such as `pool` for the generated parameter `__pool`.
 //!
 //! The compiled function cannot use the plain name, which a constant or a static of the user's might have.
 
 use proc_macro2::{Ident, Span, TokenStream};
 use quote::{ToTokens as _, quote, quote_spanned};
-use syn::{FnArg, Pat, PatType, parse_quote_spanned};
+use syn::{FnArg, Pat, PatType, ReturnType, parse_quote_spanned};
 
 use super::attributes::is_built_in;
 use crate::parse::Function;
 use crate::syntax::block;
 
 /// Returns `function` with the plain names under `cfg(doc)`, and the generated ones otherwise.
-pub(super) fn for_rustdoc(function: Function) -> TokenStream {
+pub(super) fn with_plain_parameters(function: Function) -> TokenStream {
     if !function.signature.inputs.iter().any(|input| plain_name(input).is_some()) {
         function.into_token_stream()
     } else if function.attributes.iter().all(is_built_in) {
         with_both_parameters(function).into_token_stream()
     } else {
         // Another attribute macro would see both versions of a parameter, so each gets a function of its own.
-        let documented = with_plain_names(function.clone());
-        quote_spanned!(Span::mixed_site()=> #[cfg(doc)] #documented #[cfg(not(doc))] #function)
+        both(&function, &with_plain_names(function.clone()))
     }
+}
+
+/// Returns `function`, and under `cfg(doc)` a function in its place that has the plain names and returns `output`.
+pub(super) fn with_output(function: &Function, output: ReturnType) -> TokenStream {
+    let mut documented = with_plain_names(function.clone());
+    documented.signature.output = output;
+    // The real body would cost build time, and its type need not match.
+    documented.body = block(quote!(::core::unreachable!()), Span::mixed_site());
+    both(function, &documented)
+}
+
+fn both(compiled: &Function, documented: &Function) -> TokenStream {
+    // The compiled one comes first, because rust-analyzer completes in the first copy of the body.
+    quote_spanned!(Span::mixed_site()=> #[cfg(not(doc))] #compiled #[cfg(doc)] #documented)
 }
 
 /// Returns the name to show for a generated parameter.

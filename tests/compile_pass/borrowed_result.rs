@@ -49,7 +49,7 @@ impl From<sqlx::Error> for Refused<&'static str> {
 }
 
 /// Errors are not replayed, so they may contain references.
-#[idempotent(key = "{id}", replay)]
+#[idempotent(key = "{id}", replay, allow(replay_without_sender))]
 async fn replayed(_tx: &mut SqliteTransaction<'_>, id: u64) -> Result<u64, Refused<&'static str>> {
     if id == 0 { Err(Refused("zero")) } else { Ok(id) }
 }

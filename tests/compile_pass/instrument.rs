@@ -22,7 +22,7 @@ async fn below(tx: &mut SqliteTransaction<'_>, id: &str, #[claim] claim: &Claim)
     sqlx::query_scalar("SELECT ?").bind(claim.idempotency_key("a")).fetch_one(&mut **tx).await
 }
 
-#[idempotent(key = "{id}", replay)]
+#[idempotent(key = "{id}", replay, allow(replay_without_sender))]
 #[cfg_attr(all(), tracing::instrument(skip(pool, claim), fields(size = pool.size())))]
 async fn skip_pool(_tx: &mut SqliteTransaction<'_>, mut id: u8, #[claim] claim: &Claim) -> anyhow::Result<String> {
     id += 1;

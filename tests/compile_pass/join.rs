@@ -17,7 +17,7 @@ async fn join_static(tx: &mut Transaction<'static, Sqlite>, id: i64) -> sqlx::Re
     echo(tx, id).await
 }
 
-#[idempotent(key = "{id}", fingerprint = "{cents}", wait = "0s", replay, join)]
+#[idempotent(key = "{id}", fingerprint = "{cents}", wait = "0s", replay, join, allow(replay_without_sender))]
 async fn join_alias(#[tx] tx: &mut Tx, id: &str, cents: i64) -> anyhow::Result<i64> {
     Ok(echo(tx, cents).await?)
 }

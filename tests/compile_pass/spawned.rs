@@ -33,7 +33,12 @@ async fn borrowing<'a>(
     Ok(if rows.is_empty() { names[0] } else { &event.id })
 }
 
-#[idempotent(key = "{event.id}:{event.version}", sequence(entity = "{event.id}", number = "event.version"), replay)]
+#[idempotent(
+    key = "{event.id}:{event.version}",
+    sequence(entity = "{event.id}", number = "event.version"),
+    replay,
+    allow(replay_without_sender)
+)]
 async fn nested(conn: &mut SqliteConnection, event: Event, apply: impl AsyncFn(i64) -> i64) -> anyhow::Result<i64> {
     let mut inner = conn.begin().await?;
     let number = sqlx::query("SELECT 1").fetch_one(&mut *inner).await?.try_get::<i64, _>(0)?;

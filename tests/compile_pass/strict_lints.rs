@@ -141,7 +141,8 @@ async fn mutable_batch(
     occurred_at = "event.created",
     sequence(entity = "{event.kind}", number = "event.cents"),
     fingerprint = "{event.cents}",
-    replay
+    replay,
+    allow(replay_without_sender)
 )]
 async fn every_option(tx: &mut SqliteTransaction<'_>, event: &CreditGranted) -> sqlx::Result<i64> {
     let _done = sqlx::query("SELECT 1").execute(&mut **tx).await?;

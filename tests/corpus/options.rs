@@ -170,7 +170,7 @@ mod replay_moves_the_fingerprinted_body {
 mod replay_is_generic {
     use crate::support::{SqlitePool, SqliteTransaction, book, idempotent};
 
-    #[idempotent(key = "{id}", replay, isolation = "serializable", wait = "0s")]
+    #[idempotent(key = "{id}", replay, isolation = "serializable", wait = "0s", allow(replay_without_sender))]
     async fn handle<T>(
         tx: &mut SqliteTransaction<'_>,
         id: &str,

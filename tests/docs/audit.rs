@@ -56,7 +56,7 @@ where
     conclude(tx.execute(BODY).await.map(drop))
 }
 
-#[idempotent(key = "{id}", fingerprint = "{cents}", replay)]
+#[idempotent(key = "{id}", fingerprint = "{cents}", replay, allow(replay_without_sender))]
 async fn audited_replay<DB: Database>(tx: &mut Transaction<'_, DB>, id: &str, cents: i64) -> sqlx::Result<()>
 where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,

@@ -11,6 +11,7 @@ mod missing_sender;
 mod numeric_column;
 mod overlapping;
 mod rebuild;
+mod replay_without_sender;
 mod second_tenant;
 mod sequence;
 mod shared_key;
@@ -56,7 +57,7 @@ async fn order_changed(tx: &mut PgTransaction<'_>, event: &OrderChanged) -> sqlx
     Ok(())
 }
 
-#[idempotent(consumer = "api.pay", key = "{key}", fingerprint = "v2:{body}", replay)]
+#[idempotent(consumer = "api.pay", key = "{key}", fingerprint = "v2:{body}", replay, allow(replay_without_sender))]
 async fn pay(tx: &mut PgTransaction<'_>, key: &str, body: &serde_json::Value) -> sqlx::Result<i64> {
     let insert = "INSERT INTO payments (cents) VALUES ($1) RETURNING id";
     sqlx::query_scalar(insert).bind(body["cents"].as_i64()).fetch_one(&mut **tx).await

@@ -4,7 +4,8 @@
     retention = "7d",
     sequence(entity = "{cmd.account}", number = "cmd.version"),
     fingerprint = "{cmd.account}/{cmd.cents}",
-    replay
+    replay,
+    allow(replay_without_sender)
 )]
 async fn transfer(conn: &mut PgConnection, cmd: &Transfer) -> sqlx::Result<Receipt> {
     cmd.apply(conn).await

@@ -38,7 +38,7 @@ fn compile(name: &str, source: &str, arguments: &[&str]) -> Output {
 #[test]
 fn replay_without_its_feature_gives_one_error_that_names_the_feature() {
     let source = r#"
-#[idempotent_runtime::idempotent(key = "{id}", replay, batch(name = "all", over = "id"))]
+#[idempotent_runtime::idempotent(key = "{id}", replay, batch(name = "all", over = "id"), allow(replay_without_sender))]
 pub async fn handler(_tx: &mut sqlx::SqliteTransaction<'_>, id: u8) -> sqlx::Result<u8> {
     Ok(id)
 }"#;

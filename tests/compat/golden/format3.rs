@@ -40,7 +40,8 @@ pub(crate) const RECORDS: [(&[u8], &[u8]); 3] = [(b"\x00\xff'", b"\x00\xff"), (b
     fingerprint = r#"{event["data"]}"#,
     replay,
     batch(name = "receive_all", over = "event"),
-    retention = "36500d"
+    retention = "36500d",
+    allow(replay_without_sender)
 )]
 pub(crate) async fn receive<DB: Database>(_tx: &mut Transaction<'_, DB>, event: &Value) -> sqlx::Result<(Value, u8)> {
     Ok((event["id"].clone(), 1))
@@ -56,7 +57,14 @@ pub(crate) async fn store_record<DB: Database>(
     Ok(())
 }
 
-#[idempotent(key = "{ids[0]}/{day}", fingerprint = "{cents}/{address}", replay, join, retention = "36500d")]
+#[idempotent(
+    key = "{ids[0]}/{day}",
+    fingerprint = "{cents}/{address}",
+    replay,
+    join,
+    retention = "36500d",
+    allow(replay_without_sender)
+)]
 async fn settle<DB: Database>(
     _tx: &mut Transaction<'_, DB>,
     ids: &[&str],

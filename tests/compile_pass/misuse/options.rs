@@ -56,6 +56,12 @@ handlers! {
     with_batch [key = "{id}", sender = "shop", batch(name = "all", over = "id"), allow(parameter_without_braces)]
         (id: u8, shop: u8) {}
 
+    replay_alone [key = "{key}", replay, allow(replay_without_sender)] (key: &str) {}
+    replay_with_join [key = "{account}:{key}", replay, join, allow(replay_without_sender)] (key: &str, account: i64) {}
+    replay_with_empty_sender [key = "{key}", sender = "", replay, allow(replay_without_sender)] (key: &str) {}
+    replay_with_sender [key = "{key}", sender = "{account}", replay] (key: &str, account: i64) {}
+    replay_with_fixed_sender [key = "{key}", sender = "stripe", replay] (key: &str) {}
+
     key_is_entity [key = "{order.id}", sequence(entity = "{order.id}", number = "order.version"), allow(key_without_version)]
         (order: &Order) {}
     with_prefix [key = "o:{id.to_string()}", sequence(entity = "{id}", number = "version"), allow(key_without_version)]

@@ -42,7 +42,13 @@ async fn act_on(tx: &mut Transaction<'_, Db>, message: &(&str, Act)) -> sqlx::Re
     message.1.run(tx, message.0).await
 }
 
-#[idempotent(key = "{payment.0}", fingerprint = "{payment.1}", replay, batch(name = "pay_all", over = "payment"))]
+#[idempotent(
+    key = "{payment.0}",
+    fingerprint = "{payment.1}",
+    replay,
+    batch(name = "pay_all", over = "payment"),
+    allow(replay_without_sender)
+)]
 async fn pay_one(tx: &mut Transaction<'_, Db>, payment: &(&str, usize)) -> sqlx::Result<String> {
     record(tx, "payment").await.map(|()| "'".repeat(payment.1))
 }

@@ -40,7 +40,7 @@ async fn a_batch_does_not_repeat_a_late_write_when_an_earlier_message_fails_on_i
     assert_eq!((world.effects().await, world.claims().await), (1, 38));
 }
 
-#[idempotent(key = "{id}", join, replay)]
+#[idempotent(key = "{id}", join, replay, allow(replay_without_sender))]
 async fn store_large_value(connection: &mut SqliteConnection, id: &str) -> sqlx::Result<String> {
     connection.execute("INSERT INTO effects VALUES ('m')").await.map(|_| "x".repeat(500_000))
 }

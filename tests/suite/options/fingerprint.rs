@@ -17,7 +17,7 @@ async fn pay(tx: &mut Transaction<'_, Db>, id: &str, account: Option<&str>, cent
     record(tx, &cents.to_string()).await
 }
 
-#[idempotent(key = "{id}", fingerprint = "{cents}", replay)]
+#[idempotent(key = "{id}", fingerprint = "{cents}", replay, allow(replay_without_sender))]
 async fn pay_and_answer(tx: &mut Transaction<'_, Db>, id: &str, cents: u64) -> sqlx::Result<u64> {
     record(tx, &cents.to_string()).await.map(|()| cents)
 }
@@ -76,17 +76,17 @@ struct Charge {
 const ORIGINAL: Charge = Charge { cents: 100, account: 7 };
 const ALTERED: Charge = Charge { cents: 900, account: 7 };
 
-#[idempotent(key = "{id}", fingerprint = "{cmd.cents}", replay)]
+#[idempotent(key = "{id}", fingerprint = "{cmd.cents}", replay, allow(replay_without_sender))]
 async fn charge_cmd(tx: &mut Transaction<'_, Db>, id: &str, cmd: &Charge) -> sqlx::Result<u64> {
     record(tx, id).await.map(|()| cmd.cents)
 }
 
-#[idempotent(key = "{id}", fingerprint = "{request.cents}", replay)]
+#[idempotent(key = "{id}", fingerprint = "{request.cents}", replay, allow(replay_without_sender))]
 async fn charge_request(tx: &mut Transaction<'_, Db>, id: &str, request: &Charge) -> sqlx::Result<u64> {
     record(tx, id).await.map(|()| request.cents)
 }
 
-#[idempotent(key = "{id}", fingerprint = "{cmd.account}", replay)]
+#[idempotent(key = "{id}", fingerprint = "{cmd.account}", replay, allow(replay_without_sender))]
 async fn charge_account(tx: &mut Transaction<'_, Db>, id: &str, cmd: &Charge) -> sqlx::Result<u64> {
     record(tx, id).await.map(|()| cmd.cents)
 }

@@ -77,7 +77,7 @@ async fn error_for<T: Serialize + DeserializeOwned + Debug>(pool: &Pool<Db>, val
     error
 }
 
-#[idempotent(key = "{id}", fingerprint = r#"{body}/{details["card"]}"#, replay)]
+#[idempotent(key = "{id}", fingerprint = r#"{body}/{details["card"]}"#, replay, allow(replay_without_sender))]
 async fn pay_by_card(
     _tx: &mut Transaction<'_, Db>,
     id: Option<&str>,

@@ -4,6 +4,7 @@
 
 mod add_sequence;
 mod finer_key;
+mod forever;
 mod key_change;
 mod late_payments;
 mod missing_claims;

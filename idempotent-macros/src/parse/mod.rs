@@ -8,7 +8,7 @@ mod rule;
 mod template;
 
 pub(crate) use arguments::Arguments;
-pub(crate) use duration::DurationLiteral;
+pub(crate) use duration::{DurationLiteral, Retention};
 pub(crate) use field::{Field, Step, parse_ident};
 pub(crate) use function::Function;
 pub(crate) use rule::Rule;

@@ -125,3 +125,24 @@ async fn any_non_empty_bytes_are_a_key() {
     let error = by_binary_id(&world.pool, b"").await.unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
 }
+
+/// The compiler's note for a timestamp advises this form.
+#[idempotent_runtime::idempotent(key = "{time.timestamp_micros()}")]
+async fn at_instant(
+    _tx: &mut sqlx::Transaction<'_, crate::Db>,
+    time: chrono::DateTime<chrono::FixedOffset>,
+) -> sqlx::Result<()> {
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_timestamp_in_microseconds_is_one_key_at_any_offset_and_tells_apart_the_events_of_a_second() {
+    let world = World::new().await;
+    for (time, is_new) in [
+        ("2027-01-05T10:00:00.25Z", true),
+        ("2027-01-05T11:00:00.250+01:00", false),
+        ("2027-01-05T10:00:00.250001Z", true),
+    ] {
+        assert_eq!(at_instant(&world.pool, time.parse().unwrap()).await.unwrap().is_processed(), is_new, "{time}");
+    }
+}

@@ -3,6 +3,7 @@
 mod altered_tables;
 mod cancelled_joins;
 mod citus;
+mod citus_procedures;
 mod commit;
 mod conflicts;
 mod deferred_in_batch;

@@ -2,7 +2,7 @@
 //!
 //! Times are in milliseconds.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use idempotent_runtime::{UnixMillis, catalog, idempotent, purge, purge_every};
 use servers::{eventually, log};
@@ -46,6 +46,18 @@ async fn keep_weeks(_tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<()>
     Ok(())
 }
 
+#[idempotent(key = "{id}", consumer = "tests.forever", retention = "forever", occurred_at = "created")]
+async fn keep_forever(_tx: &mut Transaction<'_, Db>, id: &str, created: Option<SystemTime>) -> sqlx::Result<()> {
+    Ok(())
+}
+
+#[test]
+fn the_catalog_shows_each_spelling_of_the_longest_retention_as_written() {
+    let catalog = idempotent_runtime::catalog().to_string();
+    let row = |name: &str| catalog.lines().find(|row| row.contains(name)).unwrap();
+    assert!(row("tests.forever").contains("| forever |") && row(".keep_days").contains("| 36500d |"), "{catalog}");
+}
+
 #[tokio::test]
 async fn a_claim_is_kept_for_the_retention_in_each_unit() {
     let world = World::new().await;
@@ -58,6 +70,7 @@ async fn a_claim_is_kept_for_the_retention_in_each_unit() {
     tx.commit().await.unwrap();
     keep_hours(&world.pool, vec!["first", "3h"]).await.unwrap();
     keep_days(&world.pool, "36500d").await.unwrap();
+    keep_forever(&world.pool, "forever", Some(SystemTime::UNIX_EPOCH)).await.unwrap();
     each_result(keep_all_weeks(&world.pool, &["first", "2w"]).await).unwrap();
 
     for (key, retention) in [
@@ -67,6 +80,7 @@ async fn a_claim_is_kept_for_the_retention_in_each_unit() {
         ("5min", 300_000),
         ("3h", 10_800_000),
         ("36500d", 3_153_600_000_000),
+        ("forever", 3_153_600_000_000),
         ("2w", 1_209_600_000),
     ] {
         assert_is_kept_for(&world, key, start, retention).await;

@@ -7,6 +7,7 @@ mod git_dependency;
 mod json;
 mod next_solver;
 mod toolchain;
+mod values;
 
 use std::fs;
 use std::path::Path;
@@ -57,6 +58,7 @@ async fn builds_with_and_without_other_crates_agree() {
     migrate(&pool).await.unwrap();
 
     json::check_fields(&pool, "default").await;
+    values::check(&pool, "default").await;
     json::submit_bodies(&pool, "default", Outcome::Processed(())).await;
     run(Command::new(target().join("debug/other-crates")).arg(database.url()));
     json::submit_bodies(&pool, "features", Outcome::Duplicate).await;

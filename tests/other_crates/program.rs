@@ -1,6 +1,7 @@
 //! The program that `main.rs` builds. Its argument is the URL of a database that the default build has written to.
 
 mod json;
+mod values;
 
 use idempotent_runtime::{Claim, KeyPart as _, Outcome, replay};
 use serde::{Deserialize, Serialize};
@@ -17,6 +18,7 @@ async fn main() {
     json::submit_bodies(&pool, "default", Outcome::Duplicate).await;
     json::submit_bodies(&pool, "features", Outcome::Processed(())).await;
     json::check_fields(&pool, "features").await;
+    values::check(&pool, "features").await;
     stored_fingerprints_still_match(&pool).await;
     keys_keep_every_digit();
     floats_in_tagged_enums_are_replayed(&pool).await;

@@ -6,6 +6,7 @@ mod each;
 mod fingerprint;
 mod isolation;
 mod join;
+mod lossy_values;
 mod occurred_at;
 mod payloads;
 mod replay;

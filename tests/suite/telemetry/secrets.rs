@@ -39,6 +39,25 @@ struct Receipt {
     cents: u8,
 }
 
+#[derive(Debug, Serialize, Deserialize)]
+struct Refund {
+    cents: Option<u8>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Annotated {
+    note: String,
+    #[serde(flatten)]
+    metadata: BTreeMap<String, Value>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+enum Untagged {
+    Empty {},
+    Cards(BTreeMap<String, u64>),
+}
+
 /// A type whose own code quotes its content when it fails.
 #[derive(Debug)]
 struct Talkative {
@@ -69,6 +88,12 @@ async fn change_type<T: Serialize + DeserializeOwned + Debug>(pool: &Pool<Db>, k
     let mut tx = pool.begin().await.unwrap();
     assert!(matches!(join_replay(&mut tx, &claim, async |_| never_runs()).await, Ok(Outcome::Duplicate)));
     tx.commit().await.unwrap();
+}
+
+/// Returns a value that loses a member under a secret key.
+async fn lose_member<T: Serialize + DeserializeOwned>(pool: &Pool<Db>, key: &str, value: T) {
+    let value = BTreeMap::from([(TOKEN.to_owned(), value)]);
+    assert!(replay(pool, &claim(key), async |_| Ok::<_, sqlx::Error>(value)).await.unwrap().is_processed());
 }
 
 async fn error_for<T: Serialize + DeserializeOwned + Debug>(pool: &Pool<Db>, value: T) -> sqlx::Error {
@@ -110,6 +135,12 @@ async fn logs_hold_no_value_and_no_fingerprinted_content() {
     change_type::<UnixSeconds>(&pool, "time", json!(TOKEN)).await;
     change_type::<Talkative>(&pool, "custom", json!([TOKEN])).await;
     change_type::<u8>(&pool, "long", json!("a".repeat(100_000))).await;
+    change_type::<BTreeMap<String, Refund>>(&pool, "renamed", json!({TOKEN: {TOKEN: CARD}})).await;
+    for (key, note) in [("replaced", json!(TOKEN)), ("unreadable", json!(CARD))] {
+        let metadata = BTreeMap::from([("note".to_owned(), note)]);
+        lose_member(&pool, key, Annotated { note: TOKEN.to_owned(), metadata }).await;
+    }
+    lose_member(&pool, "untagged", Untagged::Cards(BTreeMap::from([(TOKEN.to_owned(), CARD)]))).await;
     for can_serialize in [true, false] {
         error_for(&pool, Talkative { can_serialize }).await;
     }
@@ -130,7 +161,8 @@ async fn logs_hold_no_value_and_no_fingerprinted_content() {
         assert!(line.len() < 10_000, "a line has {} bytes", line.len());
     }
     let count = |words: &[&str]| log.lines().filter(|line| words.iter().all(|word| line.contains(word))).count();
-    assert_eq!(count(&["WARN", "the stored value has another type"]), 8 * 3);
+    assert_eq!(count(&["WARN", "the stored value has another type"]), 9 * 3);
+    assert_eq!(count(&["WARN", "the value is not stored"]), 3);
     assert_eq!(count(&["has another type", r#"key="field""#, "secrets::Receipt", "line 1, column"]), 3);
     assert_eq!(count(&["WARN", "fingerprint cannot be compared"]), 1);
     assert!(count(&["sqlx::query", "processed_messages"]) > 0);

@@ -75,16 +75,30 @@ async fn the_endpoint_answers_as_the_table_says() {
     let mut first = db.app.begin().await.unwrap();
     let running = Claim::new("tests-docs.create_payment", "running").unwrap().sender(1);
     join(&mut first, &running, async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
-    assert_eq!(post(Some("running"), BODY).await.0, 409);
+    assert_eq!(post(Some("running"), BODY).await, (409, String::new()));
     first.rollback().await.unwrap();
 
     db.execute(&crate::runbook::erase::statement().replace("Zo%C3%AB", "1")).await;
-    assert_eq!(post(Some("paid"), BODY).await.0, 409);
+    assert_eq!(post(Some("paid"), BODY).await, (409, ALREADY_PROCESSED.to_owned()));
     assert_eq!(post(Some("paid"), r#"{"cents": 900}"#).await.0, 409);
 
     db.execute("ALTER TABLE payments ADD FOREIGN KEY (account) REFERENCES accounts NOT VALID").await;
     assert_eq!(post(Some("new"), BODY).await.0, 500);
     assert_eq!(db.count("payments").await, 1);
+}
+
+#[tokio::test]
+async fn a_repeat_whose_value_has_another_type_is_told_that_it_was_processed() {
+    let db = Fixture::new().await;
+    let claim = Claim::new("tests-docs.create_payment", "k").unwrap().sender(1);
+    let other_release = async || replay(&db.app, &claim, async |_| Ok::<_, sqlx::Error>("p-1".to_owned())).await;
+    assert!(other_release().await.unwrap().is_processed());
+
+    let post = serve(db.app.clone()).await;
+    assert_eq!(post(Some("k"), r#"{"cents": 500}"#).await, (409, ALREADY_PROCESSED.to_owned()));
+    assert_eq!(db.count("payments").await, 0);
+    // A retry that reaches the other release still gets its value.
+    assert_eq!(other_release().await.unwrap(), Outcome::Replayed("p-1".to_owned()));
 }
 
 #[tokio::test]

@@ -64,7 +64,7 @@ async fn it_is_a_dead_letter_with_every_option() {
     let each = deliver_each(&world.pool, messages, async |tx, _| outlive(tx).await).await;
     assert_paid_once(&world, &each.unwrap_err()).await;
 
-    let alone = deliver_batch(&world.pool, [Ok(claim("m"))], async |tx, _| outlive(tx).await).await.unwrap();
+    let mut alone = deliver_batch(&world.pool, [Ok(claim("m"))], async |tx, _| outlive(tx).await).await.unwrap();
     assert_paid_once(&world, &alone.remove(0).unwrap_err()).await;
 }
 

@@ -64,7 +64,7 @@ async fn in_batch<T: Answer>(world: &World, messages: &[(&str, &T)]) -> Vec<Outc
         let (key, value) = messages[index];
         record(tx, key).await.map(|()| value.clone())
     };
-    replay_batch(&world.pool, claims, handler).await.unwrap().into_iter().map(Result::unwrap).collect()
+    replay_batch(&world.pool, claims, handler).await.unwrap()
 }
 
 /// Asserts that the work for `lossy` commits once, and that only its first request gets a value.

@@ -42,7 +42,7 @@ async fn assert_index_is_built<DB: Engine>(
 }
 
 /// Creates an account that may have one connection, and returns its URL.
-async fn limited_mysql_account(db: &TestDb<MySql>) -> String {
+pub(crate) async fn limited_mysql_account(db: &TestDb<MySql>) -> String {
     let name = format!("service_{:x}", fastrand::u64(..));
     let account = format!("{name}@'127.0.0.1'");
     db.run(&format!("CREATE USER {account} WITH MAX_USER_CONNECTIONS 1; GRANT ALL ON * TO {account}")).await;

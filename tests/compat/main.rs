@@ -31,3 +31,4 @@ mod nanoseconds;
 mod privileges;
 mod schemas;
 mod sql_files;
+mod startup_checks;

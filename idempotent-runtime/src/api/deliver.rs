@@ -18,7 +18,7 @@ use crate::outcome::Outcome;
 /// # async fn example(pool: sqlx::SqlitePool) -> sqlx::Result<()> {
 /// use idempotent_runtime::{Claim, deliver};
 ///
-/// let claim = Claim::new("billing.grant-credit", "evt_1")?;
+/// let claim = Claim::new("billing.grant_credit", "evt_1")?;
 /// let outcome = deliver(&pool, &claim, async |tx| -> sqlx::Result<i64> {
 ///     let update = "UPDATE accounts SET cents = cents + 500 WHERE id = 7 RETURNING cents";
 ///     sqlx::query_scalar(update).fetch_one(&mut **tx).await

@@ -10,6 +10,12 @@ pub(crate) const KEYED: &str = "tests.renamed_with_key";
 pub(crate) const KEYLESS: &str = "tests.renamed_without_key";
 pub(crate) const CHOSEN: &str = "tests.never_renamed";
 pub(crate) const OLD: &str = "tests.former_name";
+pub(crate) const STATED: &str = "tests.stated-name";
+/// The name that [`STATED`] would have without its `consumer`.
+pub(crate) const DEFAULT_OF_STATED: &str = "tests.stated_name";
+pub(crate) const REMOVED: &str = "tests.removed_name";
+
+idempotent_runtime::removed!("tests.removed_name");
 
 #[idempotent(key = "{id}")]
 #[expect(dead_code, reason = "`migrate` finds it in the catalog")]
@@ -27,6 +33,12 @@ async fn renamed_without_key(tx: &mut Transaction<'_, Db>, id: &str, offset: i64
 #[idempotent(key = "{id}", consumer = "tests.never_renamed")]
 #[expect(dead_code, reason = "`migrate` finds it in the catalog")]
 async fn never_renamed(tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<()> {
+    record(tx, id).await
+}
+
+#[idempotent(key = "{id}", consumer = "tests.stated-name")]
+#[expect(dead_code, reason = "`migrate` finds it in the catalog")]
+async fn stated_name(tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<()> {
     record(tx, id).await
 }
 

@@ -1,0 +1,51 @@
+//! The list of the names that a program states as removed, collected at link time.
+
+/// A name that is out of use, and where the program says so.
+#[derive(Debug)]
+pub struct Removal {
+    pub(crate) consumer: &'static str,
+    pub(crate) module: &'static str,
+}
+
+impl Removal {
+    /// # Panics
+    ///
+    /// Panics if no handler can have this name. In a `static`, that fails the build.
+    #[must_use]
+    pub const fn new(consumer: &'static str, module: &'static str) -> Self {
+        assert!(crate::claim::is_valid_consumer(consumer), "a consumer name must be 1 to 128 visible ASCII characters");
+        Self { consumer, module }
+    }
+}
+
+/// Every use of [`removed!`](crate::removed) that is linked into the program.
+#[linkme::distributed_slice]
+pub static IDEMPOTENT_RUNTIME_REMOVED: [Removal];
+
+/// States that a consumer name is out of use, so that [`migrate`](crate::migrate) does not take later handlers for renames of it.
+///
+/// When you [remove a handler](crate::guide::changing#remove-a-handler), put this line into any module of the program, and
+/// keep it. `migrate` fails if a handler of the program has the name.
+///
+/// **It does not rename a handler.** If the work runs under another name, its old messages run again.
+///
+/// ```
+/// idempotent_runtime::removed!("billing.send_fax");
+/// ```
+///
+/// Text that cannot be a consumer name does not compile:
+///
+/// ```compile_fail,E0080
+/// idempotent_runtime::removed!("billing.send_fax ");
+/// ```
+#[macro_export]
+macro_rules! removed {
+    ($consumer:literal) => {
+        const _: () = {
+            #[$crate::__private::linkme::distributed_slice($crate::__private::IDEMPOTENT_RUNTIME_REMOVED)]
+            #[linkme(crate = $crate::__private::linkme)]
+            static REMOVAL: $crate::__private::Removal =
+                $crate::__private::Removal::new($consumer, ::core::module_path!());
+        };
+    };
+}

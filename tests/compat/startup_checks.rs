@@ -1,0 +1,186 @@
+//! `migrate` skips none of its checks near a connection limit, or when it loses its connection.
+
+use std::time::Duration;
+
+use idempotent_runtime::{is_transient, migrate, migrate_in};
+use servers::{Cut, Proxy, log};
+use sqlx::pool::PoolOptions;
+use sqlx::{MySql, Pool, Postgres};
+use url::Url;
+
+use crate::connection_limits::limited_mysql_account;
+use crate::harness::{Engine, TestDb, assert_not_migrated};
+
+/// The tables of `format4` have this name, which this program lacks.
+const RENAME: &str = r#"`consumer = "tests.retired"`"#;
+const HIDDEN_TABLES: &str = r#"are in ["a"]"#;
+
+const RECORD: &str = "SELECT 1 FROM processed_messages_positions WHERE entity = 'tests.wind_up'";
+const PUBLIC_TABLES: &str = "SELECT tablename FROM pg_tables WHERE schemaname = 'public'";
+
+/// Creates a login that may have one connection and owns none of the existing tables, and returns its URL.
+async fn limited_postgres_login(db: &TestDb<Postgres>) -> String {
+    let name = format!("service_{:x}", fastrand::u64(..));
+    db.run(&format!(
+        "CREATE USER {name} PASSWORD '{name}' CONNECTION LIMIT 1 IN ROLE pg_read_all_data, pg_write_all_data;
+         GRANT CREATE ON SCHEMA public TO {name}"
+    ))
+    .await;
+    let mut url = Url::parse(db.database.url()).unwrap();
+    url.set_username(&name).unwrap();
+    url.set_password(Some(&name)).unwrap();
+    url.into()
+}
+
+/// Migrates with a pool that would open ten connections.
+async fn start<DB: Engine>(url: &str) -> sqlx::Result<()> {
+    let options = PoolOptions::<DB>::new().max_connections(10).acquire_timeout(Duration::from_secs(10));
+    migrate(&options.connect_lazy(url)?).await
+}
+
+async fn check_with_one_connection<DB: Engine>(limited_account: impl AsyncFn(&TestDb<DB>) -> String) {
+    let renamed = TestDb::<DB>::load("format4").await;
+    assert_not_migrated(&start::<DB>(&limited_account(&renamed).await).await.unwrap_err(), RENAME);
+
+    let new = TestDb::<DB>::empty().await;
+    start::<DB>(&limited_account(&new).await).await.unwrap();
+    assert_eq!(new.run(RECORD).await, ["1"]);
+}
+
+#[tokio::test]
+async fn one_free_connection_is_enough_for_the_names_on_postgres() {
+    check_with_one_connection(limited_postgres_login).await;
+}
+
+#[tokio::test]
+async fn one_free_connection_is_enough_for_the_names_on_mariadb() {
+    check_with_one_connection(limited_mysql_account).await;
+}
+
+#[tokio::test]
+async fn one_free_connection_is_enough_to_find_hidden_tables() {
+    let db = TestDb::<Postgres>::empty().await;
+    migrate_in(&db.pool, "a").await.unwrap();
+    assert_not_migrated(&start::<Postgres>(&limited_postgres_login(&db).await).await.unwrap_err(), HIDDEN_TABLES);
+    assert_eq!(db.run(PUBLIC_TABLES).await, [""; 0]);
+}
+
+#[tokio::test]
+async fn one_free_connection_is_enough_after_the_index_could_not_be_created() {
+    let db = TestDb::<Postgres>::load("format4").await;
+    db.run(Postgres::DROP_EXPIRY_INDEX).await;
+    log::start();
+    assert_not_migrated(&start::<Postgres>(&limited_postgres_login(&db).await).await.unwrap_err(), RENAME);
+    assert!(log::has_line(&["WARN", "cannot create the index"]), "{}", log::text());
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    LostConnection,
+    /// No new connection can be had either.
+    Outage,
+}
+
+/// Migrates once for each request and each fault, which replaces that request, and passes the result to `check`.
+async fn cut_each_request<DB: Engine>(db: &TestDb<DB>, check: impl AsyncFn(sqlx::Result<()>, String)) {
+    for fault in [Fault::LostConnection, Fault::Outage] {
+        for request in 0.. {
+            let proxy = Proxy::start(db.database.url()).await;
+            let pool = Pool::<DB>::connect(proxy.url()).await.unwrap();
+            let inject = async |_: &mut Vec<u8>| {
+                proxy.cut(Cut::Bytes(0));
+                if let Fault::Outage = fault {
+                    proxy.go_offline();
+                }
+            };
+            let Some(result) = proxy.intercept(request, inject, migrate(&pool)).await else {
+                assert!(request > 5, "only {request} requests were cut");
+                break;
+            };
+            check(result, format!("{fault:?} at request {request}")).await;
+        }
+    }
+}
+
+#[track_caller]
+fn assert_is_refusal_or_outage(result: sqlx::Result<()>, refusal: &str, case: &str) {
+    let error = result.expect_err(case);
+    assert!(is_transient(&error) || error.to_string().contains(refusal), "{case}: {error}");
+}
+
+async fn check_with_cuts<DB: Engine>() {
+    let db = TestDb::<DB>::load("format4").await;
+    cut_each_request(&db, async |result, case| assert_is_refusal_or_outage(result, RENAME, &case)).await;
+
+    let forget_names = "DELETE FROM processed_messages_positions WHERE consumer = ''";
+    db.run(forget_names).await;
+    cut_each_request(&db, async |result, case| {
+        match result {
+            Ok(()) => assert!(!db.run(RECORD).await.is_empty(), "{case}"),
+            Err(error) => assert!(is_transient(&error), "{case}: {error}"),
+        }
+        db.run(forget_names).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn no_cut_skips_the_names_on_postgres() {
+    check_with_cuts::<Postgres>().await;
+}
+
+#[tokio::test]
+async fn no_cut_skips_the_names_on_mariadb() {
+    check_with_cuts::<MySql>().await;
+}
+
+#[tokio::test]
+async fn no_cut_creates_a_second_set_of_tables() {
+    let db = TestDb::<Postgres>::empty().await;
+    migrate_in(&db.pool, "a").await.unwrap();
+    cut_each_request(&db, async |result, case| {
+        assert_is_refusal_or_outage(result, HIDDEN_TABLES, &case);
+        assert_eq!(db.run(PUBLIC_TABLES).await, [""; 0], "{case}");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_start_succeeds_whenever_another_instance_creates_both_sets_of_tables() {
+    for request in 0.. {
+        let db = TestDb::<Postgres>::empty().await;
+        let proxy = Proxy::start(db.database.url()).await;
+        let pool = Pool::<Postgres>::connect(proxy.url()).await.unwrap();
+        let mut is_about_to_lock = false;
+        let other_instance = async |bytes: &mut Vec<u8>| {
+            is_about_to_lock = String::from_utf8_lossy(bytes).contains("pg_backend_pid");
+            migrate(&db.pool).await.unwrap();
+            migrate_in(&db.pool, "a").await.unwrap();
+        };
+        let result = proxy.intercept(request, other_instance, migrate(&pool)).await.unwrap();
+        assert!(result.is_ok(), "before request {request}: {result:?}");
+        // From here on, the other instance would have to wait.
+        if is_about_to_lock {
+            break;
+        }
+    }
+}
+
+async fn check_with_locked_table<DB: Engine>(lock: &str) {
+    let db = TestDb::<DB>::load("format4").await;
+    let other_session = db.instance().await;
+    DB::rows(&other_session, lock).await;
+    log::start();
+    migrate(&db.pool).await.unwrap();
+    assert!(log::has_line(&["WARN", "cannot read the handlers' names"]), "{}", log::text());
+}
+
+#[tokio::test]
+async fn a_locked_table_only_warns_on_postgres() {
+    check_with_locked_table::<Postgres>("BEGIN; LOCK TABLE processed_messages_positions").await;
+}
+
+#[tokio::test]
+async fn a_locked_table_only_warns_on_mariadb() {
+    check_with_locked_table::<MySql>("LOCK TABLES processed_messages_positions WRITE").await;
+}

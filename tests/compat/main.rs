@@ -23,6 +23,7 @@ mod format1;
 mod format2;
 mod format3;
 mod format4;
+mod format5;
 mod golden;
 mod harness;
 mod hidden_tables;

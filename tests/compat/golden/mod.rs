@@ -5,5 +5,6 @@
 pub(crate) mod format2;
 pub(crate) mod format3;
 pub(crate) mod format4;
+pub(crate) mod format5;
 mod snapshot;
 mod values;

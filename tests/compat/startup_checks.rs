@@ -184,3 +184,14 @@ async fn a_locked_table_only_warns_on_postgres() {
 async fn a_locked_table_only_warns_on_mariadb() {
     check_with_locked_table::<MySql>("LOCK TABLES processed_messages_positions WRITE").await;
 }
+
+/// The library has no class for this error, so only the connection shows that it is no outage.
+#[tokio::test]
+async fn a_missing_right_only_warns_on_mariadb() {
+    let db = TestDb::<MySql>::load("format3").await;
+    let url = limited_mysql_account(&db).await;
+    db.run(&format!("REVOKE INSERT ON * FROM {}@'127.0.0.1'", Url::parse(&url).unwrap().username())).await;
+    log::start();
+    start::<MySql>(&url).await.unwrap();
+    assert!(log::has_line(&["WARN", "cannot record the handlers' names", "1142"]), "{}", log::text());
+}

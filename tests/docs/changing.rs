@@ -11,6 +11,7 @@ mod missing_sender;
 mod numeric_column;
 mod overlapping;
 mod rebuild;
+mod removed_name;
 mod second_tenant;
 mod sequence;
 mod shared_key;

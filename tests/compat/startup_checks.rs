@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use idempotent_runtime::{is_transient, migrate, migrate_in};
-use servers::{Cut, Proxy, log};
+use servers::{Cut, Proxy, eventually, log};
 use sqlx::pool::PoolOptions;
 use sqlx::{MySql, Pool, Postgres};
 use url::Url;
@@ -194,4 +194,29 @@ async fn a_missing_right_only_warns_on_mariadb() {
     log::start();
     start::<MySql>(&url).await.unwrap();
     assert!(log::has_line(&["WARN", "cannot record the handlers' names", "1142"]), "{}", log::text());
+}
+
+#[tokio::test]
+async fn a_connection_that_died_in_the_pool_is_replaced() {
+    let db = TestDb::<Postgres>::empty().await;
+    let proxy = Proxy::start(db.database.url()).await;
+    let pool = PoolOptions::<Postgres>::new().test_before_acquire(false).connect(proxy.url()).await.unwrap();
+    proxy.cut(Cut::Bytes(0));
+    migrate(&pool).await.unwrap();
+    assert!(!proxy.is_waiting());
+    assert_eq!(db.run(RECORD).await, ["1"]);
+}
+
+#[tokio::test]
+async fn a_contended_migration_lets_others_use_the_only_connection() {
+    let db = TestDb::<Postgres>::load("format1").await;
+    let (reader, pool) = (db.instance().await, db.instance().await);
+    Postgres::rows(&reader, "BEGIN; TABLE processed_messages").await;
+    log::start();
+    let release = async {
+        eventually("the migration backs off", async || log::has_line(&["waiting for another session"])).await;
+        assert_eq!(Postgres::rows(&pool, "SELECT 1").await, ["1"]);
+        Postgres::rows(&reader, "COMMIT").await;
+    };
+    tokio::join!(async { migrate(&pool).await.unwrap() }, release);
 }

@@ -12,6 +12,7 @@ mod missing_sender;
 mod numeric_column;
 mod overlapping;
 mod rebuild;
+mod removed_name;
 mod replay_without_sender;
 mod second_tenant;
 mod sequence;

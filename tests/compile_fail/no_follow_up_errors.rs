@@ -7,7 +7,7 @@ struct Event {
     id: String,
 }
 
-#[idempotent(key = "{event.id}", retention = "forever")]
+#[idempotent(key = "{event.id}", retention = "a month")]
 async fn handler(tx: &mut SqliteTransaction<'_>, event: &Event, mut count: u64) -> sqlx::Result<u64> {
     sqlx::query("SELECT ?").bind(&event.id).execute(&mut **tx).await?;
     count += 1;

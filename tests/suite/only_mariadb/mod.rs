@@ -4,6 +4,7 @@ mod altered_tables;
 mod batch_turns;
 mod batches;
 mod commit;
+mod dropped_joins;
 mod durability;
 mod error_numbers;
 mod failed_savepoint;

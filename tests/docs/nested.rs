@@ -63,7 +63,7 @@ async fn a_cancelled_begin_on_mariadb() {
     let server = Server::own_mariadb().await;
     let database = server.database().await;
     let pool = MySqlPool::connect(database.url()).await.unwrap();
-    assert_eq!(after_a_cancelled_begin(&pool).await, [(false, 0, 0), (false, 0, 1)]);
+    assert_eq!(after_a_cancelled_begin(&pool).await, [(false, 0, 0), (false, 0, 0)]);
 }
 
 #[tokio::test]

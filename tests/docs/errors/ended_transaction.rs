@@ -68,7 +68,13 @@ where
 
     async fn assert_join_replaces_a_dead_letter(&self) {
         let before = self.effects().await;
-        let body = async |tx: &mut Transaction<'_, DB>| Self::write_after_the_end(tx, Err(dead_letter("bad"))).await;
+        let body = async |tx: &mut Transaction<'_, DB>| {
+            if DB::NAME == "MySQL" {
+                // The first cancelled `begin()` undoes only the call.
+                Self::end(tx).await?;
+            }
+            Self::write_after_the_end(tx, Err(dead_letter("bad"))).await
+        };
         let error = join(&mut self.pool.begin().await.unwrap(), &self.claim, body).await.unwrap_err();
         assert_lost(&error, Disposition::Retry);
         assert_eq!(self.effects().await, before + 1);

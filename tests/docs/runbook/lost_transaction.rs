@@ -108,16 +108,19 @@ fn cases(database: &str) -> Vec<Case> {
         (Call::Single, Fault::Inner("COMMIT")),
         (Call::Single, Fault::RolledBack),
         (Call::Batch, Fault::Outer("COMMIT")),
-        (Call::Join, Fault::Outer("COMMIT")),
         (Call::Between, Fault::Outer("COMMIT")),
     ];
     if database == "PostgreSQL" {
         faults.extend([
             (Call::Single, Fault::Inner("ROLLBACK")),
-            (Call::Join, Fault::Outer("COMMIT AND CHAIN")),
-            (Call::Join, Fault::Outer("COMMIT; BEGIN")),
+            (Call::Join, Fault::Outer("ROLLBACK")),
+            (Call::Join, Fault::Outer("ROLLBACK AND CHAIN")),
+            (Call::Join, Fault::Outer("ROLLBACK; BEGIN")),
             (Call::Join, Fault::Outer("ROLLBACK; INSERT INTO effects VALUES (5, 'stray'); COMMIT; BEGIN")),
         ]);
+    } else {
+        // PostgreSQL refuses this one, so it is retried.
+        faults.push((Call::Join, Fault::Outer("COMMIT")));
     }
     let handlers = [
         (Key, Sequence),

@@ -17,8 +17,8 @@ use crate::trial::{Method, Trial};
 use crate::turns::{Deliver as _, REDELIVER};
 use crate::{Result, bulk, cases, programs, worker};
 
-/// Ends a trial that has stalled, for example in deadlocks.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Ends a trial that has stalled, for example in deadlocks. One reply can cover a batch of 100,000 messages.
+const REPLY_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The parent's handle. Dropping it kills the process.
 pub(crate) struct Child {

@@ -81,7 +81,7 @@ pub(crate) async fn credit<DB: Backend>(tx: &mut Transaction<'_, DB>, event: &Cr
     apply(tx, event).await
 }
 
-#[idempotent(key = "{event.id}", consumer = "bench.replay", replay, sender = "bench")]
+#[idempotent(key = "{event.id}", consumer = "bench.replay", replay, sender = "bench", allow(replay_without_sender))]
 pub(crate) async fn replay<DB: Backend>(tx: &mut Transaction<'_, DB>, event: &Credit) -> sqlx::Result<Receipt> {
     apply(tx, event).await?;
     Ok(event.receipt())

@@ -1,4 +1,4 @@
-//! Two clients that choose the same key would share one response. An empty sender is the same as none.
+//! Two clients that choose the same key would share one response. A fixed sender separates no clients.
 
 use idempotent_runtime::idempotent;
 use sqlx::SqliteTransaction;
@@ -10,6 +10,11 @@ async fn pay(_tx: &mut SqliteTransaction<'_>, key: &str) -> sqlx::Result<i64> {
 
 #[idempotent(key = "{key}", sender = "", replay, batch(name = "refund_all", over = "key"))]
 async fn refund(_tx: &mut SqliteTransaction<'_>, key: &str) -> sqlx::Result<i64> {
+    Ok(1)
+}
+
+#[idempotent(key = "{key}", sender = "api", replay)]
+async fn transfer(_tx: &mut SqliteTransaction<'_>, key: &str) -> sqlx::Result<i64> {
     Ok(1)
 }
 

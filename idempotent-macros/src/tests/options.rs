@@ -148,6 +148,16 @@ fn other_values_are_rejected() {
 }
 
 #[test]
+fn a_second_allow_adds_its_rules() {
+    let options = [KEY, r#"sender = "api", replay, fingerprint = "{id}""#];
+    let allows = ["allow(replay_without_sender)", "allow(fingerprint_of_the_key)"];
+    for allow in allows {
+        assert!(expand(&[&options[..], &[allow]].concat()).contains("compile_error"), "{allow}");
+    }
+    assert!(!expand(&[options, allows].concat()).contains("compile_error"));
+}
+
+#[test]
 fn only_the_documented_options_require_a_key() {
     assert_is_rejected(&[], "missing `key`");
     for option in [r#"retention = "1d""#, "replay", FINGERPRINT] {

@@ -57,7 +57,14 @@ async fn ship<DB: Database>(
     Ok(())
 }
 
-#[idempotent(key = "{cmd.id}", sender = "stripe", fingerprint = "{cmd.cents}/{cmd.note}", replay, retention = "36500d")]
+#[idempotent(
+    key = "{cmd.id}",
+    sender = "stripe",
+    fingerprint = "{cmd.cents}/{cmd.note}",
+    replay,
+    retention = "36500d",
+    allow(replay_without_sender)
+)]
 pub(crate) async fn pay<DB: Database>(_tx: &mut Transaction<'_, DB>, cmd: &Payment) -> sqlx::Result<Receipt> {
     Ok(Receipt { cents: cmd.cents, note: cmd.note.map(str::to_owned) })
 }

@@ -34,8 +34,7 @@ macro_rules! handlers {
 }
 
 handlers! {
-    bare_sender [key = "{key}", sender = "account", replay, allow(parameter_without_braces)]
-        (key: &str, account: i64) {}
+    bare_sender [key = "{key}", sender = "account", allow(parameter_without_braces)] (key: &str, account: i64) {}
     doubled_braces [key = "{key}", sender = "{{account}}", allow(parameter_without_braces)]
         (key: &str, account: &str) {}
     dollar [key = "{key}", sender = "$account", allow(parameter_without_braces)] (key: &str, account: AccountId) {}
@@ -60,7 +59,9 @@ handlers! {
     replay_with_join [key = "{account}:{key}", replay, join, allow(replay_without_sender)] (key: &str, account: i64) {}
     replay_with_empty_sender [key = "{key}", sender = "", replay, allow(replay_without_sender)] (key: &str) {}
     replay_with_sender [key = "{key}", sender = "{account}", replay] (key: &str, account: i64) {}
-    replay_with_fixed_sender [key = "{key}", sender = "stripe", replay] (key: &str) {}
+    replay_with_fixed_sender [key = "{key}", sender = "stripe", replay, allow(replay_without_sender)] (key: &str) {}
+    replay_with_fixed_braces [key = "{key}", sender = "{{api}}", replay, allow(replay_without_sender)] (key: &str) {}
+    replay_with_prefixed_sender [key = "{key}", sender = "api:{account}", replay] (key: &str, account: i64) {}
 
     key_is_entity [key = "{order.id}", sequence(entity = "{order.id}", number = "order.version"), allow(key_without_version)]
         (order: &Order) {}

@@ -56,7 +56,8 @@ mod mail {
         occurred_at = "order.changed",
         sequence(entity = "{order.id}", number = "order.version"),
         fingerprint = "{order.version}/{order.status}",
-        replay
+        replay,
+        allow(replay_without_sender)
     )]
     pub(super) async fn update(tx: &mut Transaction<'_, Db>, order: Order) -> sqlx::Result<i64> {
         record(tx, "update").await.map(|()| order.version)

@@ -36,6 +36,11 @@ pub(super) fn map_placeholders(template: &str, replace: impl Fn(&str) -> String)
     mapped
 }
 
+/// Returns the template without the names of its fields, as in `order-{}:{}`.
+pub(crate) fn shape(template: &str) -> String {
+    map_placeholders(template, |_| String::new())
+}
+
 /// Applies the macro's rules to a template given at run time. They ensure that different parts give different keys.
 pub(super) fn validate(mut template: &str) -> Result<(), &'static str> {
     const MISSING_SEPARATOR: &str = "the text between two placeholders must start with punctuation, such as `:`";

@@ -1,7 +1,7 @@
 //! Pins how a template that is given at run time is read.
 
 use crate::Claim;
-use crate::key::{KeyPart, Template};
+use crate::key::{KeyPart, Template, shape};
 
 #[test]
 fn every_escape_keeps_its_meaning() {
@@ -23,6 +23,21 @@ fn every_escape_keeps_its_meaning() {
     for (source, values, expected) in cases {
         let template = Template::new(source, values).unwrap();
         assert_eq!(Claim::new("tests", template).unwrap().key, expected, "{source}");
+    }
+}
+
+#[test]
+fn a_shape_keeps_everything_but_the_fields() {
+    for (template, expected) in [
+        ("", ""),
+        ("stripe", "stripe"),
+        ("{event.id()}", "{}"),
+        (r#"order-{a["}"]}:{b}"#, "order-{}:{}"),
+        // Literal braces must not look like a field.
+        ("{{}}", "{{}}"),
+        ("{{{a}}}", "{{{}}}"),
+    ] {
+        assert_eq!(shape(template), expected);
     }
 }
 

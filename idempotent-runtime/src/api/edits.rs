@@ -1,0 +1,80 @@
+//! Refuses to start a program in which a handler was edited so that its old messages would run again.
+//!
+//! A handler is compared only with the records of its own name, crate and `revision`. A rollback returns to an earlier
+//! revision, so it starts even on tables that have never seen that one. Another program may use the same name with
+//! templates of its own.
+
+use super::definition::{Definition, Shapes};
+use super::recorded_names::Record;
+use crate::catalog::Registration;
+use crate::store::schema::tables::not_migrated;
+
+/// Fails if an edit can make old messages run again as soon as the program starts, and logs the other edits.
+pub(super) fn check_edits(handlers: &[&Registration], recorded: &[Record]) -> sqlx::Result<()> {
+    let edits = handlers.iter().filter_map(|entry| Edit::find(entry, recorded));
+    let (refused, allowed): (Vec<_>, Vec<_>) = edits.partition(|edit| edit.is_refused);
+    for Edit { name, next_revision, .. } in allowed {
+        tracing::warn!(
+            "`{name}` has a longer `retention` than at an earlier start, but the claims that were stored then keep their \
+             expiry. Follow \"Raise the retention\" in `idempotent_runtime::guide::changing`. Then put \
+             `revision = {next_revision}` in its attribute, which ends this warning"
+        );
+    }
+    if refused.is_empty() { Ok(()) } else { Err(not_migrated(describe_edits(&refused))) }
+}
+
+/// A handler that differs from an earlier start with the same `revision`.
+struct Edit {
+    name: &'static str,
+    /// The options that differ, as text for a message.
+    options: Vec<&'static str>,
+    next_revision: i64,
+    is_refused: bool,
+}
+
+impl Edit {
+    fn find(entry: &Registration, recorded: &[Record]) -> Option<Self> {
+        let name = entry.handler.consumer;
+        let new = Record::of_handler(entry).definition?;
+        let own = recorded.iter().filter(|old| old.name == name && old.may_be_from_crate_of(entry.module));
+        let own: Vec<&Definition> = own.filter_map(|old| old.definition.as_ref()).collect();
+        let next_revision = own.iter().map(|old| old.revision).max()?.saturating_add(1);
+        let earlier: Vec<_> = own.into_iter().filter(|old| old.revision == new.revision).collect();
+
+        // Two releases that first started at the same moment have both recorded their shapes, and both must restart.
+        let mut options = earlier.iter().map(|old| differences(&old.shapes, &new.shapes)).min_by_key(Vec::len)?;
+        let mut is_refused = !options.is_empty();
+        if earlier.iter().any(|old| old.retention_micros < new.retention_micros) {
+            options.push("`retention`");
+            // With `occurred_at`, a longer retention admits events whose claims are gone. Without it, refusing would only
+            // store more short claims. A definition that has started before may be a rollback, or an old instance.
+            is_refused |= entry.handler.has_occurred_at && !earlier.contains(&&new);
+        }
+        (!options.is_empty()).then_some(Self { name, options, next_revision, is_refused })
+    }
+}
+
+fn differences(old: &Shapes, new: &Shapes) -> Vec<&'static str> {
+    let options = [
+        ("`key`", old.key != new.key),
+        ("`sender`", old.sender != new.sender),
+        ("`sequence`", old.entity != new.entity),
+    ];
+    options.into_iter().filter_map(|(option, differs)| differs.then_some(option)).collect()
+}
+
+/// Returns the text of the refusal.
+///
+/// The reader may be at the last step of a procedure, with the rows converted. Going back would then repeat every message,
+/// so that advice has a condition.
+fn describe_edits(edits: &[Edit]) -> String {
+    let list = |format: fn(&Edit) -> String| edits.iter().map(format).collect::<Vec<_>>().join(", and ");
+    format!(
+        "an edit can make old messages run again: {}. Look it up under \"Edits\" in \
+         `idempotent_runtime::guide::changing`. Once you have taken its steps, or if no old message can arrive again \
+         in any deployment, put {}. That converts nothing. Undo the edit or roll back only if it has not run \
+         anywhere, and you have changed no stored rows for it",
+        list(|edit| format!("`{}` differs from an earlier start in {}", edit.name, edit.options.join(" and "))),
+        list(|edit| format!("`revision = {}` in the attribute of `{}`", edit.next_revision, edit.name)),
+    )
+}

@@ -1,0 +1,98 @@
+//! Compares the program's handlers with the records of earlier starts, and records what is new.
+
+use std::collections::BTreeSet;
+
+use tokio::time::timeout;
+
+use super::edits::check_edits;
+use super::recorded_names::{Record, TIMEOUT, fetch_records, insert_records};
+use super::renames::check_renames;
+use crate::catalog::{Registration, registrations};
+use crate::database::Database;
+use crate::removed_names::IDEMPOTENT_RUNTIME_REMOVED;
+use crate::store::guard::ConnectionGuard;
+use crate::store::schema::tables::not_migrated;
+
+/// Fails if a handler seems to have been renamed or edited, and otherwise records what is new. Releases the connection.
+pub(super) async fn check_handlers<DB: Database>(
+    mut guard: ConnectionGuard<DB>,
+    schema: Option<&str>,
+) -> sqlx::Result<()> {
+    let handlers = registrations();
+    if let Err(refusal) = check_removed_names(&handlers) {
+        return guard.finish(Err(refusal)).await;
+    }
+    let mut records = records_of_program(&handlers);
+    if records.is_empty() {
+        return guard.finish(Ok(())).await;
+    }
+
+    let recorded = match within_limit(fetch_records::<DB>(guard.connection(), schema)).await {
+        Ok(recorded) => recorded,
+        Err(failure) => return failure.report(guard, "read").await,
+    };
+    if let Err(refusal) = check_renames(&handlers, &records, &recorded).and_then(|()| check_edits(&handlers, &recorded))
+    {
+        return guard.finish(Err(refusal)).await;
+    }
+
+    records.retain(|record| !recorded.contains(record));
+    if !records.is_empty()
+        && let Err(failure) = within_limit(insert_records::<DB>(guard.connection(), schema, &records)).await
+    {
+        return failure.report(guard, "record").await;
+    }
+    guard.finish(Ok(())).await
+}
+
+/// Includes the removed names. Without them, new tables would refuse a rollback to a release that has those handlers.
+fn records_of_program(handlers: &[&Registration]) -> Vec<Record> {
+    let used = handlers.iter().map(|entry| Record::of_handler(entry));
+    let removed = IDEMPOTENT_RUNTIME_REMOVED.iter().map(Record::of_removal);
+    let unique: BTreeSet<_> = used.chain(removed).collect();
+    unique.into_iter().collect()
+}
+
+/// Fails if a handler has a name that the program states as removed.
+fn check_removed_names(handlers: &[&Registration]) -> sqlx::Result<()> {
+    let mut removed = IDEMPOTENT_RUNTIME_REMOVED.iter().map(|removal| removal.consumer);
+    let Some(name) = removed.find(|&name| handlers.iter().any(|entry| entry.handler.consumer == name)) else {
+        return Ok(());
+    };
+    Err(not_migrated(format!(
+        "`removed!({name:?})` names a handler of this program. If it is the handler that ran under that name, and its \
+         claims are still stored under it, delete the line. Otherwise old claims could skip its messages, or old \
+         messages run again: give it the `consumer` that it last ran under, or an unused one if it is new"
+    )))
+}
+
+/// Why the records could not be read or written.
+enum Failure {
+    /// A locked table and a silent connection look the same.
+    TimedOut,
+    Error(sqlx::Error),
+}
+
+async fn within_limit<T>(step: impl Future<Output = sqlx::Result<T>>) -> Result<T, Failure> {
+    timeout(TIMEOUT, step).await.map_err(|_| Failure::TimedOut)?.map_err(Failure::Error)
+}
+
+impl Failure {
+    /// Fails only if the connection is lost. A service must still start on a standby, or with an account that cannot write.
+    async fn report<DB: Database>(self, mut guard: ConnectionGuard<DB>, verb: &str) -> sqlx::Result<()> {
+        let error = match self {
+            Self::TimedOut => {
+                // The statement may still be waiting, so the cleanup runs in the background.
+                drop(guard);
+                format!("no reply within {TIMEOUT:?}")
+            }
+            Self::Error(error) if guard.is_dead(&error).await => return guard.finish(Err(error)).await,
+            Self::Error(error) => {
+                guard.clean_up().await;
+                error.to_string()
+            }
+        };
+        tracing::warn!(%error, "cannot {verb} the handlers' names, so a rename or an edit can go unnoticed");
+        Ok(())
+    }
+}

@@ -1,7 +1,7 @@
 //! The HTTP routes, and the handler that stores and replays their responses.
 
 use axum::extract::rejection::JsonRejection;
-use axum::extract::{Path, State};
+use axum::extract::{OriginalUri, Path, State};
 use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json, Router, routing};
@@ -36,6 +36,7 @@ struct Request {
     account: String,
     key: String,
     method: Method,
+    /// From `OriginalUri`, because the extractor `Uri` lacks the part of the path that `Router::nest` has matched.
     uri: Uri,
     /// As a JSON value, the body matches regardless of whitespace and key order. For other formats, use its bytes.
     body: Value,
@@ -50,7 +51,7 @@ async fn post_payment(
     Extension(tasks): Extension<TaskTracker>,
     Path(account): Path<String>,
     method: Method,
-    uri: Uri,
+    OriginalUri(uri): OriginalUri,
     headers: HeaderMap,
     json: Result<Json<Box<RawValue>>, JsonRejection>,
 ) -> Result<Response, Problem> {

@@ -1,12 +1,24 @@
 //! Retries payments against a real server and database.
 
 mod api;
+// The program's own modules, for the test that nests its router.
+#[path = "../../src/payments.rs"]
+mod payments;
+#[path = "../../src/problem.rs"]
+mod problem;
+#[path = "../../src/routes.rs"]
+mod routes;
+#[path = "../../src/stored_response.rs"]
+mod stored_response;
 
 use std::time::Duration;
 
+use axum::Router;
 use serde_json::json;
 use servers::{Database, Server, eventually};
+use tokio::net::TcpListener;
 use tokio::task::JoinSet;
+use tokio_util::task::TaskTracker;
 
 use crate::api::{Api, Response, send};
 
@@ -82,6 +94,40 @@ async fn the_whole_request_is_compared() {
         assert_eq!((response.status, response.replayed), (status, replayed), "{path} {body}");
     }
     assert_eq!(api.payments().await, 2);
+}
+
+#[tokio::test]
+async fn a_nested_router_compares_the_whole_path() {
+    let (api, _service) = Api::start(Database::postgres().await).await;
+    let router = routes::router(api.pool.clone(), TaskTracker::new());
+    let app = Router::new().nest("/eu", router.clone()).nest("/us", router);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(axum::serve(listener, app).into_future());
+    let [eu, us] = ["eu", "us"].map(|region| Api { url: format!("http://{address}/{region}"), ..api.clone() });
+
+    let first = eu.pay("1", PAYMENT).await;
+    assert_eq!(us.pay("1", PAYMENT).await.status, 422);
+    assert_eq!(first.headers["location"], "/eu/accounts/alice/payments/1");
+    assert_eq!(eu.pay("1", PAYMENT).await, Response { replayed: true, ..first });
+    assert_eq!(api.payments().await, 1);
+}
+
+/// The example of 0.3.0 stored these. If they change, a deployed copy can answer a retry with 422.
+#[tokio::test]
+async fn the_stored_fingerprints_stay_the_same() {
+    let (api, _service) = Api::start(Database::postgres().await).await;
+    for (key, path) in [("1", "alice/payments"), ("2", "alice/payments?capture=false"), ("3", "al%69ce/payments?")] {
+        assert_eq!(send(api.request(path, key, PAYMENT)).await.unwrap().status, 201, "{path}");
+    }
+    let select = "SELECT encode(fingerprint, 'hex') FROM processed_messages ORDER BY key";
+    let stored: Vec<String> = sqlx::query_scalar(select).fetch_all(&api.pool).await.unwrap();
+    let expected = [
+        "7f5f0653e3cf96529e8670dee5b40198f8c3014947531c73a58837cae85f2f6d",
+        "7f5f0653e3cf96529e8670de42923213daa42681c4f3cf3b93b70b0027251b34",
+        "7f5f0653e3cf96529e8670de7d3c9c7af9aaa77f677e639af7127556ab35bb4b",
+    ];
+    assert_eq!(stored, expected);
 }
 
 #[tokio::test]

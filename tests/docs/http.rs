@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use idempotent_runtime::{Claim, Error, deliver, join, replay};
+use idempotent_runtime::{Claim, Error, Template, deliver, join, replay};
 use serde_json::Value;
 use servers::eventually;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -31,7 +31,7 @@ mod optional_key {
 
 /// Calls the page's handler for account 1.
 pub(crate) async fn pay(pool: &PgPool, key: &str, body: &[u8]) -> Outcome<i64> {
-    create_payment(pool, 1, Some(key), body).await.unwrap()
+    create_payment(pool, 1, Some(key), "/payments", body).await.unwrap()
 }
 
 fn router(pool: PgPool) -> axum::Router {
@@ -88,6 +88,44 @@ async fn the_endpoint_answers_as_the_table_says() {
 }
 
 #[tokio::test]
+async fn a_key_that_is_reused_for_another_target_gets_422_under_nest() {
+    let db = Fixture::new().await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let app = axum::Router::new().nest("/orders/{id}", router(db.app.clone()));
+    tokio::spawn(axum::serve(listener, app).into_future());
+
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    for (target, status) in [("1/payments", 201), ("1/payments", 201), ("2/payments", 422), ("1/payments?fee=0", 422)] {
+        let request = client.post(format!("http://{address}/orders/{target}")).header("Idempotency-Key", "k");
+        assert_eq!(request.body(r#"{"cents": 500}"#).send().await.unwrap().status(), status, "{target}");
+    }
+    assert_eq!(db.count("payments").await, 1);
+}
+
+#[tokio::test]
+async fn a_retry_across_a_change_to_the_original_uri_is_replayed_only_with_a_prefix() {
+    const BODY: &[u8] = br#"{"cents": 500}"#;
+    let db = Fixture::new().await;
+    let request = async |template, key: &str, uri: &str| {
+        let fingerprint = Template::new(template, &[&uri, &BODY])?;
+        let claim = Claim::new("tests-docs.create_payment", key)?.sender(1).fingerprint(fingerprint);
+        replay(&db.app, &claim, async |tx| insert_payment(tx, 1, BODY).await).await
+    };
+    let is_mismatch = |error: sqlx::Error| matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. }));
+
+    // Under `nest`, `Uri` lacks the order.
+    assert_eq!(create_payment(&db.app, 1, Some("old"), "/refund", BODY).await.unwrap(), Outcome::Processed(1));
+    assert!(create_payment(&db.app, 1, Some("old"), "/orders/1/refund", BODY).await.is_err_and(is_mismatch));
+    assert_eq!(request("v2:{uri}:{body}", "old", "/orders/1/refund").await.unwrap(), Outcome::Replayed(1));
+
+    assert_eq!(request("v2:{uri}:{body}", "new", "/orders/1/refund").await.unwrap(), Outcome::Processed(2));
+    assert!(request("v2:{uri}:{body}", "new", "/orders/2/refund").await.is_err_and(is_mismatch));
+    // An instance of the earlier release replays it too.
+    assert_eq!(create_payment(&db.app, 1, Some("new"), "/refund", BODY).await.unwrap(), Outcome::Replayed(2));
+}
+
+#[tokio::test]
 async fn a_repeat_whose_value_has_another_type_is_told_that_it_was_processed() {
     let db = Fixture::new().await;
     let claim = Claim::new("tests-docs.create_payment", "k").unwrap().sender(1);
@@ -140,11 +178,11 @@ async fn the_endpoint_answers_503_while_the_database_is_down() {
 async fn a_response_is_replayed_only_for_the_same_account_and_body() {
     let db = Fixture::new().await;
     let body = br#"{"cents": 500}"#;
-    assert_eq!(create_payment(&db.app, 1, Some("k"), body).await.unwrap(), Outcome::Processed(1));
-    assert_eq!(create_payment(&db.app, 1, Some("k"), body).await.unwrap(), Outcome::Replayed(1));
-    assert_eq!(create_payment(&db.app, 2, Some("k"), body).await.unwrap(), Outcome::Processed(2));
+    assert_eq!(create_payment(&db.app, 1, Some("k"), "/", body).await.unwrap(), Outcome::Processed(1));
+    assert_eq!(create_payment(&db.app, 1, Some("k"), "/", body).await.unwrap(), Outcome::Replayed(1));
+    assert_eq!(create_payment(&db.app, 2, Some("k"), "/", body).await.unwrap(), Outcome::Processed(2));
 
-    let error = create_payment(&db.app, 1, Some("k"), br#"{"cents": 900}"#).await.unwrap_err();
+    let error = create_payment(&db.app, 1, Some("k"), "/", br#"{"cents": 900}"#).await.unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
 }
 
@@ -201,7 +239,7 @@ async fn a_value_that_leaves_out_an_empty_list_fails_until_the_field_has_a_defau
 #[tokio::test]
 async fn only_a_request_without_a_key_runs_again() {
     let db = Fixture::new().await;
-    let request = async |key| on_request(&db.app, 1, key, br#"{"cents": 500}"#).await;
+    let request = async |key| on_request(&db.app, 1, key, "/", br#"{"cents": 500}"#).await;
     assert_eq!(request(None).await.unwrap(), Outcome::Processed(1));
     assert_eq!(request(None).await.unwrap(), Outcome::Processed(2));
     assert_eq!(request(Some("k")).await.unwrap(), Outcome::Processed(3));
@@ -254,7 +292,8 @@ async fn the_endpoints_task_logs_in_the_span_of_its_request() {
 
     let db = Fixture::new().await;
     let headers = HeaderMap::from_iter([("idempotency-key".parse().unwrap(), "k".parse().unwrap())]);
-    let request = post_payment(State(db.app.clone()), Extension(User { account: 1 }), headers, "{".into());
+    let uri = OriginalUri("/payments".parse().unwrap());
+    let request = post_payment(State(db.app.clone()), Extension(User { account: 1 }), uri, headers, "{".into());
     assert_eq!(request.instrument(tracing::info_span!("request", id = 7)).await.status(), 400);
 
     let log = std::fs::read_to_string(log.path()).unwrap();

@@ -10,7 +10,7 @@ use std::process::Command;
 use pulldown_cmark::{Event, Parser, Tag};
 use tempfile::TempDir;
 
-use crate::fixture::repository;
+use crate::fixture::{page, repository};
 use crate::markdown::code_blocks;
 
 const README: &str = include_str!("../../README.md");
@@ -24,6 +24,12 @@ pub(crate) fn run(directory: &Path, command: &mut Command) -> String {
     let output = command.current_dir(directory).output().unwrap();
     assert!(output.status.success(), "{command:?}\n{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
+}
+
+/// Returns the version of the two crates.
+fn version() -> String {
+    let workspace = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
+    workspace.lines().find_map(|line| line.strip_prefix("version = ")).unwrap().trim_matches('"').to_owned()
 }
 
 /// Creates the program's package, with `source` in place of the README's git URL and `patch` appended to its manifest.
@@ -88,6 +94,19 @@ fn the_crates_readme_shows_the_same_program() {
 }
 
 #[test]
+fn the_readme_and_the_tutorial_require_this_minor_version() {
+    let version = version();
+    let (minor, _patch) = version.rsplit_once('.').unwrap();
+    for (page, count) in [(README, 1), (&page("tutorial"), 2)] {
+        let lines: Vec<_> = page.lines().filter(|line| line.starts_with("idempotent-runtime = ")).collect();
+        assert_eq!(lines.len(), count);
+        for line in lines {
+            assert!(line.contains(&format!("version = \"{minor}\"")), "{line}");
+        }
+    }
+}
+
+#[test]
 fn the_program_runs_from_a_git_url() {
     // A snapshot includes uncommitted changes. Its path is fixed because cargo caches a clone for each URL.
     let snapshot = Path::new(env!("CARGO_TARGET_TMPDIR")).join("readme.git");
@@ -113,13 +132,12 @@ fn the_program_runs_from_the_packaged_crates() {
         .arg(directory.path());
     run(repository(), package.args(CRATES.map(|name| format!("--package={name}"))));
 
-    let workspace = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
-    let version = workspace.lines().find_map(|line| line.strip_prefix("version = ")).unwrap().trim_matches('"');
+    let version = version();
     let patches = CRATES.map(|name| {
         run(directory.path(), Command::new("tar").arg("-xzf").arg(format!("package/{name}-{version}.crate")));
         check_packaged_readme(&directory.path().join(format!("{name}-{version}")), name);
         format!("{name} = {{ path = '{}/{name}-{version}' }}\n", directory.path().display())
     });
     let patch = format!("[patch.crates-io]\n{}", patches.concat());
-    check_program("readme-packaged", &format!("version = \"{version}\""), &patch);
+    check_program("readme-packaged", r#"registry = "crates-io""#, &patch);
 }

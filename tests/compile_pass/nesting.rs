@@ -11,7 +11,7 @@ macro_rules! chain {
         }
     };
     ([$($option:ident)?] $name:ident $next:ident $($rest:ident)*) => {
-        #[idempotent(key = "{id}", sender = "tests", allow(query_on_pool) $(, $option)?)]
+        #[idempotent(key = "{id}", sender = "tests", allow(query_on_pool, replay_without_sender) $(, $option)?)]
         async fn $name(_tx: &mut SqliteTransaction<'_>, pools: &[SqlitePool], id: &str) -> sqlx::Result<i64> {
             Ok($next(&pools[0], &pools[1..], id).await?.value().unwrap() + 1)
         }

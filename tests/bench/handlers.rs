@@ -97,7 +97,11 @@ pub(crate) async fn sequence<DB: Backend>(tx: &mut Transaction<'_, DB>, event: &
     apply(tx, event).await
 }
 
-#[idempotent(key = "{event.id}", consumer = "bench.both", sequence(entity = "{event.stream}", number = "event.number"))]
+#[idempotent(
+    key = "{event.id}",
+    consumer = "bench.both",
+    sequence(entity = "{event.stream}", number = "event.number", ties = "skip")
+)]
 pub(crate) async fn key_and_sequence<DB: Backend>(tx: &mut Transaction<'_, DB>, event: &Credit) -> sqlx::Result<()> {
     apply(tx, event).await
 }

@@ -8,7 +8,7 @@ async fn each(_tx: &mut SqliteTransaction<'_>, partition: u8, offset: i64, ids: 
     Ok(())
 }
 
-#[idempotent(key = "{id}", sequence(entity = "{partition}", number = "offset"), each = "id in ids")]
+#[idempotent(key = "{id}", sequence(entity = "{partition}", number = "offset", ties = "skip"), each = "id in ids")]
 async fn keyed(_tx: &mut SqliteTransaction<'_>, partition: u8, offset: i64, ids: Vec<u64>) -> sqlx::Result<()> {
     Ok(())
 }

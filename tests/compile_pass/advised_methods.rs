@@ -31,7 +31,7 @@ impl Order {
 #[idempotent(
     key = "{order.data_id()}:{id.to_string()}",
     sender = "{header.to_str().ok()}",
-    sequence(entity = "{url.as_str()}", number = "order.number()"),
+    sequence(entity = "{url.as_str()}", number = "order.number()", ties = "run"),
     fingerprint = "{order.to_json()}/{header.as_bytes()}"
 )]
 async fn converted(

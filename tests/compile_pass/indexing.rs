@@ -23,7 +23,7 @@ fn assert_missing_key(result: sqlx::Result<Outcome<()>>) {
     key = r#"{event["a.b"][0]}:{event["}\"{ é"]}"#,
     retention = "7d",
     occurred_at = r#"event["created"]"#,
-    sequence(entity = r#"{event["a.b"][1].as_str()}"#, number = r#"event["version"]"#),
+    sequence(entity = r#"{event["a.b"][1].as_str()}"#, number = r#"event["version"]"#, ties = "skip"),
     fingerprint = r#"{event["data"]}"#
 )]
 async fn index_json(_tx: &mut SqliteTransaction<'_>, event: &Value) -> sqlx::Result<()> {

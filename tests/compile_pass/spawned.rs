@@ -35,7 +35,7 @@ async fn borrowing<'a>(
 
 #[idempotent(
     key = "{event.id}:{event.version}",
-    sequence(entity = "{event.id}", number = "event.version"),
+    sequence(entity = "{event.id}", number = "event.version", ties = "skip"),
     replay,
     allow(replay_without_sender)
 )]

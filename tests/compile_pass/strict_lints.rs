@@ -139,7 +139,7 @@ async fn mutable_batch(
     key = "{event.id}",
     retention = "7d",
     occurred_at = "event.created",
-    sequence(entity = "{event.kind}", number = "event.cents"),
+    sequence(entity = "{event.kind}", number = "event.cents", ties = "run"),
     fingerprint = "{event.cents}",
     replay,
     allow(replay_without_sender)

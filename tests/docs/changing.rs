@@ -51,7 +51,7 @@ struct OrderChanged {
     key = "{event.id}",
     retention = "7d",
     occurred_at = "event.created",
-    sequence(entity = "{event.order}", number = "event.created.0")
+    sequence(entity = "{event.order}", number = "event.created.0", ties = "skip")
 )]
 async fn order_changed(tx: &mut PgTransaction<'_>, event: &OrderChanged) -> sqlx::Result<()> {
     let update = "UPDATE orders SET status = $1 WHERE id = $2";

@@ -13,7 +13,7 @@ struct Round {
     result: Option<i64>,
 }
 
-#[idempotent(key = "{round.id}", sequence(entity = "{round.season}", number = "round.number"))]
+#[idempotent(key = "{round.id}", sequence(entity = "{round.season}", number = "round.number", ties = "skip"))]
 async fn record_result(tx: &mut PgTransaction<'_>, round: &Round) -> sqlx::Result<()> {
     let Some(cents) = round.result else { return Ok(()) };
     sqlx::query("INSERT INTO payments (cents) VALUES ($1)").bind(cents).execute(&mut **tx).await.map(drop)

@@ -126,7 +126,8 @@ fn other_values_are_rejected() {
         (&sequence("consecutive_from = 9223372036854775808"), "must fit `i64`"),
         (r#"sequence(entity = "{id}")"#, "malformed `sequence`"),
         (r#"sequence(number = "version")"#, "malformed `sequence`"),
-        (r#"sequence(entity = "order", number = "version")"#, "`entity` is the same for every message"),
+        (r#"sequence(entity = "order", number = "version", ties = "run")"#, "`entity` needs a field in braces"),
+        (r#"sequence(entity = "id.order", number = "version", ties = "run")"#, "`entity` is the same for every"),
         (r#"fingerprint = "cents""#, "`fingerprint` is the same for every message"),
         (r#"sender = "id.source""#, "`sender` is the same for every message"),
         (r#"consumer = "billing.{id}""#, "`consumer` is a fixed name"),
@@ -180,6 +181,27 @@ fn only_the_documented_options_require_a_key() {
 }
 
 #[test]
+fn a_sequence_with_a_key_requires_ties_or_a_first_number() {
+    let each = r#"key = "{item}", each = "item in items", sequence(entity = "{id}", number = "item")"#;
+    assert_is_rejected(&[each], "`sequence` requires `ties`");
+    for option in ["", "join", "replay", BATCH] {
+        assert_is_rejected(&[KEY, &sequence(""), option], "`sequence` requires `ties`");
+    }
+    for choice in [r#"ties = "skip""#, r#"ties = "run""#, "consecutive_from = 1"] {
+        expand_valid(&[KEY, &sequence(choice)]);
+    }
+    expand_valid(&[&sequence("")]);
+}
+
+#[test]
+fn a_mistyped_ties_is_not_also_reported_as_missing() {
+    for mistake in [r#"tie = "run""#, "ties = run", "ties", r#"ties = "both""#, "consecutive_from"] {
+        let expanded = expand(&[KEY, &sequence(mistake)]);
+        assert_eq!(expanded.matches("compile_error").count(), 1, "{mistake}: {expanded}");
+    }
+}
+
+#[test]
 fn only_the_documented_options_exclude_each_other() {
     for (options, message) in [
         (vec![EACH, "replay"], "`replay` cannot be used with `each`"),
@@ -206,9 +228,10 @@ fn only_the_documented_options_exclude_each_other() {
 fn the_options_must_tell_the_messages_of_one_call_apart() {
     assert_is_rejected(&[KEY, r#"each = "item in items""#], "`key` must use `item`");
     assert_is_rejected(&[r#"key = "{version}""#, BATCH], "`key` must use `id`");
-    assert_is_rejected(&[EACH, &sequence("")], "`sequence` must use `item`");
-    assert_is_rejected(&[EACH, &sequence(""), r#"sender = "{id}""#], "`sequence` must use `item`");
-    expand_valid(&[EACH, r#"sequence(entity = "{item}", number = "version")"#]);
-    expand_valid(&[EACH, r#"sequence(entity = "{id}", number = "item")"#]);
+    let skipping = sequence(r#"ties = "skip""#);
+    assert_is_rejected(&[EACH, &skipping], "`sequence` must use `item`");
+    assert_is_rejected(&[EACH, &skipping, r#"sender = "{id}""#], "`sequence` must use `item`");
+    expand_valid(&[EACH, r#"sequence(entity = "{item}", number = "version", ties = "skip")"#]);
+    expand_valid(&[EACH, r#"sequence(entity = "{id}", number = "item", ties = "skip")"#]);
     expand_valid(&[EACH, &sequence(r#"ties = "run""#)]);
 }

@@ -8,7 +8,7 @@ use crate::compile_pass::migrated_pool;
 #[idempotent(
     key = "{id.unwrap_or_default()}",
     sender = "shop",
-    sequence(entity = "{id.unwrap_or_default()}", number = "number"),
+    sequence(entity = "{id.unwrap_or_default()}", number = "number", ties = "skip"),
     fingerprint = "{id.unwrap_or_default()}",
     allow(default_in_key, fingerprint_of_the_key, key_without_version, parameter_without_braces,)
 )]

@@ -63,14 +63,14 @@ handlers! {
     replay_with_fixed_braces [key = "{key}", sender = "{{api}}", replay, allow(replay_without_sender)] (key: &str) {}
     replay_with_prefixed_sender [key = "{key}", sender = "api:{account}", replay] (key: &str, account: i64) {}
 
-    key_is_entity [key = "{order.id}", sequence(entity = "{order.id}", number = "order.version"), allow(key_without_version)]
-        (order: &Order) {}
-    with_prefix [key = "o:{id.to_string()}", sequence(entity = "{id}", number = "version"), allow(key_without_version)]
-        (id: u8, version: u8) {}
+    key_is_entity [key = "{order.id}", allow(key_without_version),
+        sequence(entity = "{order.id}", number = "order.version", ties = "skip")] (order: &Order) {}
+    with_prefix [key = "o:{id.to_string()}", allow(key_without_version),
+        sequence(entity = "{id}", number = "version", ties = "skip")] (id: u8, version: u8) {}
     part_of_entity [key = "{b}", sequence(entity = "{a}/{b}", number = "n", ties = "run"), allow(key_without_version)]
         (a: u8, b: u8, n: u8) {}
-    rest_in_sender [key = "{a}:{b}", sender = "{a}", sequence(entity = "{b}", number = "n"), allow(key_without_version)]
-        (a: u8, b: u8, n: u8) {}
+    rest_in_sender [key = "{a}:{b}", sender = "{a}", allow(key_without_version),
+        sequence(entity = "{b}", number = "n", ties = "skip")] (a: u8, b: u8, n: u8) {}
 
     beside_vec [key = "{id}", each = "id in ids", allow(list_beside_each)]
         (ids: Vec<u8>, cents: Vec<i64>) { drop(cents) }
@@ -108,9 +108,10 @@ handlers! {
     absent_field [key = "{id}", sender = "account"] (Order { id, #[cfg(false)] account, .. }: Order) {}
     names_the_items [key = "ids:{id}", each = "id in ids"] (ids: Vec<u8>) {}
 
-    event_id [key = "{order.event}", sequence(entity = "{order.id}", number = "order.version")] (order: &Order) {}
-    with_version [key = "{id}:{n}", sequence(entity = "{id}", number = "n")] (id: u8, n: u8) {}
-    key_is_number [key = "{id}", sequence(entity = "{id}", number = "id")] (id: u8) {}
+    event_id [key = "{order.event}", sequence(entity = "{order.id}", number = "order.version", ties = "skip")]
+        (order: &Order) {}
+    with_version [key = "{id}:{n}", sequence(entity = "{id}", number = "n", ties = "skip")] (id: u8, n: u8) {}
+    key_is_number [key = "{id}", sequence(entity = "{id}", number = "id", ties = "skip")] (id: u8) {}
 
     beside_bytes [key = "{id}", each = "id in ids"] (ids: Vec<u8>, raw: &[u8], mac: [u8; 4]) { (raw[0], mac[0]) }
     beside_text [key = "{id}", each = "id in ids"] (ids: Vec<u8>, source: String) { drop(source) }

@@ -9,7 +9,11 @@ use sqlx::PgTransaction;
 use super::{DAY, PROCESSED, Recipes, claim, days_ago, run};
 use crate::fixture::{Fixture, app_url};
 
-#[idempotent(consumer = "reports.balances", key = "{offset}", sequence(entity = "{partition}", number = "offset"))]
+#[idempotent(
+    consumer = "reports.balances",
+    key = "{offset}",
+    sequence(entity = "{partition}", number = "offset", ties = "skip")
+)]
 async fn project(tx: &mut PgTransaction<'_>, partition: i32, offset: i64, cents: i64) -> sqlx::Result<()> {
     let add = "INSERT INTO accounts VALUES (1, $1) ON CONFLICT (id) DO UPDATE SET cents = accounts.cents + $1";
     sqlx::query(add).bind(cents).execute(&mut **tx).await.map(drop)

@@ -12,7 +12,7 @@ use crate::suite::harness::batches::each_result;
 #[idempotent(
     key = r#"{{{event["}\"\\"][1]}}}:{pair.1}"#,
     sender = "{{Fixed}}",
-    sequence(entity = "{pair}/{pair.0.len()}", number = r#"event["n"]"#),
+    sequence(entity = "{pair}/{pair.0.len()}", number = r#"event["n"]"#, ties = "skip"),
     batch(name = "return_all", over = "event")
 )]
 async fn r#return(_tx: &mut Transaction<'_, Db>, event: &Value, pair: (&str, u8)) -> sqlx::Result<()> {
@@ -71,7 +71,7 @@ async fn a_method_stores_its_fingerprint_and_its_value() {
 #[idempotent(
     key = "{id.to_string()}:{text.to_string()}",
     sender = "{sender.to_string()}",
-    sequence(entity = "{entity.to_string()}", number = "text.len()")
+    sequence(entity = "{entity.to_string()}", number = "text.len()", ties = "skip")
 )]
 async fn stringify(
     _tx: &mut Transaction<'_, Db>,

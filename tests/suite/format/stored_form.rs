@@ -10,7 +10,7 @@ use crate::{Db, KEY};
 
 const OK: sqlx::Result<()> = Ok(());
 
-#[idempotent(key = "{id}", sender = "{sender}", sequence(entity = "{entity}", number = "number"))]
+#[idempotent(key = "{id}", sender = "{sender}", sequence(entity = "{entity}", number = "number", ties = "skip"))]
 async fn with_text(
     _tx: &mut Transaction<'_, Db>,
     id: &str,
@@ -21,7 +21,7 @@ async fn with_text(
     OK
 }
 
-#[idempotent(key = "{id}", sender = "{sender}", sequence(entity = "{entity}", number = "number"))]
+#[idempotent(key = "{id}", sender = "{sender}", sequence(entity = "{entity}", number = "number", ties = "skip"))]
 async fn with_bytes(
     _tx: &mut Transaction<'_, Db>,
     id: &[u8],
@@ -32,7 +32,11 @@ async fn with_bytes(
     OK
 }
 
-#[idempotent(key = "order-{id}", sender = "eu/{sender}", sequence(entity = "{sender}:{entity}", number = "number"))]
+#[idempotent(
+    key = "order-{id}",
+    sender = "eu/{sender}",
+    sequence(entity = "{sender}:{entity}", number = "number", ties = "skip")
+)]
 async fn with_templates(
     _tx: &mut Transaction<'_, Db>,
     id: &str,
@@ -43,7 +47,7 @@ async fn with_templates(
     OK
 }
 
-#[idempotent(key = "{id}", sequence(entity = "{entity}", number = "number"))]
+#[idempotent(key = "{id}", sequence(entity = "{entity}", number = "number", ties = "skip"))]
 async fn without_sender(_tx: &mut Transaction<'_, Db>, id: &str, entity: &str, number: i64) -> sqlx::Result<()> {
     OK
 }

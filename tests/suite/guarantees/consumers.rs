@@ -54,7 +54,7 @@ mod mail {
         sender = "shop",
         retention = "30d",
         occurred_at = "order.changed",
-        sequence(entity = "{order.id}", number = "order.version"),
+        sequence(entity = "{order.id}", number = "order.version", ties = "skip"),
         fingerprint = "{order.version}/{order.status}",
         replay,
         allow(replay_without_sender)
@@ -188,7 +188,7 @@ fn the_catalog_shows_what_identifies_messages() {
         "| catalog.join |  | {id} |  |  | kept | join |",
         "| catalog.note |  | {id} |  |  | kept | each = \"id in ids\" |",
         "| catalog.update | shop | {order.id}/{order.version} | {order.id} | {order.version}/{order.status} | 30d | \
-         occurred_at = \"order.changed\", number = \"order.version\", replay |",
+         occurred_at = \"order.changed\", number = \"order.version\", ties = \"skip\", replay |",
     ];
     assert_eq!(rows.collect::<Vec<_>>(), expected);
 }

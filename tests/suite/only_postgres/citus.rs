@@ -21,7 +21,7 @@ struct Credit {
 #[idempotent(
     key = "{event.id}",
     sender = "{event.tenant}",
-    sequence(entity = "{event.tenant}", number = "event.id"),
+    sequence(entity = "{event.tenant}", number = "event.id", ties = "skip"),
     replay,
     batch(name = "credit_tenants", over = "event")
 )]

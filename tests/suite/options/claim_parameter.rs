@@ -19,7 +19,7 @@ struct Parcel {
 #[idempotent(
     key = "{parcel.ids[1].0}",
     sender = r#"{parcel.headers["shop"]}"#,
-    sequence(entity = "{parcel.route.to_uppercase()}", number = "parcel.ids[0].1"),
+    sequence(entity = "{parcel.route.to_uppercase()}", number = "parcel.ids[0].1", ties = "skip"),
     batch(name = "identify_parcels", over = "parcel")
 )]
 async fn identify_parcel(

@@ -20,7 +20,7 @@ async fn import(tx: &mut Transaction<'_, Db>, ids: Vec<String>) -> sqlx::Result<
 
 #[idempotent(
     key = "{change.0}",
-    sequence(entity = "{change.1}", number = "change.2"),
+    sequence(entity = "{change.1}", number = "change.2", ties = "skip"),
     each = "change in changes",
     sender = "shop"
 )]

@@ -17,7 +17,10 @@ pub(super) struct Order {
     pub(super) version: i64,
 }
 
-#[idempotent(key = "{order.id}:{order.version}", sequence(entity = "{order.id}", number = "order.version"))]
+#[idempotent(
+    key = "{order.id}:{order.version}",
+    sequence(entity = "{order.id}", number = "order.version", ties = "skip")
+)]
 async fn update(tx: &mut Transaction<'_, Db>, order: Order) -> sqlx::Result<()> {
     record(tx, &order.version.to_string()).await
 }
@@ -44,12 +47,16 @@ async fn a_late_message_is_stale() {
     assert_eq!((world.effects().await, world.claims().await), (3, 3));
 }
 
-#[idempotent(key = "{id}", sender = "{source}", sequence(entity = "{order.id}", number = "order.version"))]
+#[idempotent(
+    key = "{id}",
+    sender = "{source}",
+    sequence(entity = "{order.id}", number = "order.version", ties = "skip")
+)]
 async fn source_in_sender(tx: &mut Transaction<'_, Db>, source: &str, id: u8, order: &Order) -> sqlx::Result<()> {
     record(tx, &order.version.to_string()).await
 }
 
-#[idempotent(key = "{source}:{id}", sequence(entity = "{order.id}", number = "order.version"))]
+#[idempotent(key = "{source}:{id}", sequence(entity = "{order.id}", number = "order.version", ties = "skip"))]
 async fn source_in_key(tx: &mut Transaction<'_, Db>, source: &str, id: u8, order: &Order) -> sqlx::Result<()> {
     record(tx, &order.version.to_string()).await
 }

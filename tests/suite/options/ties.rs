@@ -17,8 +17,8 @@ const CHANGES: [Change; 6] = [("a", 5), ("b", 5), ("a", 5), ("c", 4), ("d", 6), 
 const IF_TIES_SKIP: [&str; 6] = ["processed", "stale", "duplicate", "stale", "processed", "stale"];
 const IF_TIES_RUN: [&str; 6] = ["processed", "processed", "duplicate", "stale", "processed", "duplicate"];
 
-#[idempotent(key = "{change.0}", sequence(entity = "{order}", number = "change.1"))]
-async fn default_ties(_tx: &mut Transaction<'_, Db>, order: u8, change: Change) -> sqlx::Result<()> {
+#[idempotent(sequence(entity = "{order}", number = "change.1"))]
+async fn without_key(_tx: &mut Transaction<'_, Db>, order: u8, change: Change) -> sqlx::Result<()> {
     Ok(())
 }
 
@@ -44,12 +44,21 @@ async fn run_ties(_tx: &mut Transaction<'_, Db>, order: u8, changes: Vec<Change>
 async fn a_tie_runs_only_if_the_attribute_says_so() {
     let world = World::new().await;
     for (change, expected) in CHANGES.into_iter().zip(IF_TIES_SKIP) {
-        assert_eq!(default_ties(&world.pool, 1, change).await.unwrap().as_str(), expected, "{change:?}");
         assert_eq!(skip_ties(&world.pool, 1, change).await.unwrap().as_str(), expected, "{change:?}");
     }
     assert_eq!(labels(&each_result(skip_all_ties(&world.pool, 2, &CHANGES).await).unwrap()), IF_TIES_SKIP);
     let batch = run_ties(&world.pool, 1, CHANGES.into()).await.unwrap();
     assert_eq!(batch.output.unwrap(), [("a", 5), ("b", 5), ("d", 6)]);
+}
+
+#[tokio::test]
+async fn an_integer_tie_is_skipped_by_default_without_a_key_and_in_a_claim() {
+    let world = World::new().await;
+    for (change @ (key, number), expected) in CHANGES.into_iter().zip(IF_TIES_SKIP) {
+        assert_eq!(Path::Single.deliver(&world, &claim(key).sequence("order", number)).await, expected, "{change:?}");
+        let outcome = without_key(&world.pool, 1, change).await.unwrap();
+        assert_eq!(outcome.as_str(), expected.replace("duplicate", "stale"), "{change:?}");
+    }
 }
 
 #[tokio::test]

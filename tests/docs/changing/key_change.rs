@@ -29,12 +29,13 @@ async fn claiming_both_keys_lets_old_and_new_instances_run_together() {
 async fn a_response_is_replayed_at_every_step_of_a_key_change() {
     let db = Fixture::new().await;
     let one_key = async |consumer, key: &str, body: &[u8]| {
-        let claim = claim(consumer, key).sender(1).fingerprint(Template::new("{body}", &[&body]).unwrap());
+        let claim =
+            claim(consumer, key).sender(1).fingerprint(Template::new("{uri}:{body}", &[&"/payments", &body]).unwrap());
         replay(&db.app, &claim, async |_| Ok::<_, sqlx::Error>(-1)).await
     };
     // The old key is the header as it was sent, and the new one has no quotes.
     let both_keys = async |header: &str, body: &[u8]| {
-        pay_by_new_key(&db.app, 1, header.trim_matches('"'), header, body)
+        pay_by_new_key(&db.app, 1, header.trim_matches('"'), header, "/payments", body)
             .await
             .map(|outcome| outcome.value().flatten())
     };
@@ -79,7 +80,7 @@ async fn a_payment_of_the_http_pages_handler_is_replayed_after_step_1() {
     // The handler's default name has this package in place of `api`.
     db.execute("UPDATE processed_messages SET consumer = replace(consumer, 'tests-docs.', 'api.')").await;
 
-    assert_eq!(pay_by_new_key(&db.app, 1, "new", "k", BODY).await.unwrap(), Outcome::Processed(id));
+    assert_eq!(pay_by_new_key(&db.app, 1, "new", "k", "/payments", BODY).await.unwrap(), Outcome::Processed(id));
     assert_eq!(db.count("payments").await, 1);
     assert_eq!(db.count("processed_messages WHERE round(extract(epoch FROM expires_at - now()) / 3600) = 24").await, 2);
 }

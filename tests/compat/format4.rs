@@ -18,11 +18,13 @@ async fn stored_names_reveal_a_rename<DB: Engine>() {
 async fn stored_rows_stay_effective<DB: Engine>() {
     let db = TestDb::<DB>::load("format4").await;
     db.run("DELETE FROM processed_messages_positions WHERE entity = 'tests.retired'").await;
-    let before = (db.run(DB::DESCRIBE).await, db.contents().await, records(&db).await);
+    let before = (db.run(DB::DESCRIBE).await, db.contents().await);
+    let records = db.records(&NAMES).await;
     migrate(&db.pool).await.unwrap();
     assert_eq!(purge(&db.pool).await.unwrap(), 0);
     assert_eq!(deliver_all(&db.pool).await.unwrap(), ["duplicate", "stale"]);
-    assert_eq!((db.run(DB::DESCRIBE).await, db.contents().await, records(&db).await), before);
+    assert_eq!((db.run(DB::DESCRIBE).await, db.contents().await), before);
+    assert!(db.records(&NAMES).await.is_superset(&records));
 }
 
 async fn new_rows_equal_the_released_ones<DB: Engine>() {
@@ -31,14 +33,8 @@ async fn new_rows_equal_the_released_ones<DB: Engine>() {
     assert_eq!(deliver_all(&new.pool).await.unwrap(), ["processed"; 2]);
     assert_eq!(new.run(DB::DESCRIBE).await, released.run(DB::DESCRIBE).await);
     assert_eq!(new.contents().await, released.contents().await);
-    assert_eq!(records(&new).await, records(&released).await);
-}
-
-/// Returns the records of [`NAMES`], without their random sender and their time.
-async fn records<DB: Engine>(db: &TestDb<DB>) -> Vec<String> {
-    let sql = "SELECT entity, number, token FROM processed_messages_positions WHERE consumer = '' ORDER BY 1";
-    let mut records = db.run(sql).await;
-    records.retain(|record| NAMES.iter().any(|name| record.starts_with(&format!("{name}|"))));
-    assert_eq!(records.len(), NAMES.len(), "{records:?}");
-    records
+    // The released tables gain the records that new ones have.
+    released.run("DELETE FROM processed_messages_positions WHERE entity = 'tests.retired'").await;
+    migrate(&released.pool).await.unwrap();
+    assert!(released.records(&NAMES).await.is_superset(&new.records(&NAMES).await));
 }

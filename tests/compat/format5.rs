@@ -24,10 +24,12 @@ async fn stored_crates_reveal_a_new_consumer<DB: Engine>() {
 
 async fn stored_rows_stay_effective<DB: Engine>() {
     let db = TestDb::<DB>::load("format5").await;
-    let before = (db.run(DB::DESCRIBE).await, db.contents().await, records(&db).await);
+    let before = (db.run(DB::DESCRIBE).await, db.contents().await);
+    let records = db.records(&NAMES).await;
     migrate(&db.pool).await.unwrap();
     assert_eq!(deliver_all(&db.pool).await.unwrap(), ["duplicate"; 2]);
-    assert_eq!((db.run(DB::DESCRIBE).await, db.contents().await, records(&db).await), before);
+    assert_eq!((db.run(DB::DESCRIBE).await, db.contents().await), before);
+    assert!(db.records(&NAMES).await.is_superset(&records));
 }
 
 async fn new_rows_equal_the_released_ones<DB: Engine>() {
@@ -36,17 +38,7 @@ async fn new_rows_equal_the_released_ones<DB: Engine>() {
     assert_eq!(deliver_all(&new.pool).await.unwrap(), ["processed"; 2]);
     assert_eq!(new.run(DB::DESCRIBE).await, released.run(DB::DESCRIBE).await);
     assert_eq!(new.contents().await, released.contents().await);
-    assert_eq!(records(&new).await, records(&released).await);
-}
-
-/// Returns the records of [`NAMES`], without the random start of their sender and their time.
-async fn records<DB: Engine>(db: &TestDb<DB>) -> Vec<String> {
-    let sql = format!(
-        "SELECT sender, entity, number, token FROM processed_messages_positions
-         WHERE consumer = '' AND entity IN ('{}') ORDER BY entity",
-        NAMES.join("', '")
-    );
-    let records = db.run(&sql).await;
-    assert_eq!(records.len(), NAMES.len(), "{records:?}");
-    records.iter().map(|record| record.trim_start_matches(|char: char| char.is_ascii_hexdigit()).to_owned()).collect()
+    // The released tables gain the records that new ones have.
+    migrate(&released.pool).await.unwrap();
+    assert!(released.records(&NAMES).await.is_superset(&new.records(&NAMES).await));
 }

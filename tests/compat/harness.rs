@@ -1,5 +1,6 @@
 //! Databases that are loaded from the fixtures.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use idempotent_runtime::{Database, Error, Outcome, Template, position_of, purge};
@@ -130,6 +131,18 @@ impl<DB: Engine> TestDb<DB> {
             DB::HEX_FINGERPRINT
         );
         self.run(&sql).await
+    }
+
+    /// The records of these names, without the random start of their sender and their time.
+    pub(crate) async fn records(&self, names: &[&str]) -> BTreeSet<String> {
+        let sql = "SELECT sender, entity, number, token FROM processed_messages_positions WHERE consumer = ''";
+        let mut records = self.run(sql).await;
+        records.retain(|record| names.iter().any(|name| record.contains(&format!("|{name}|"))));
+        assert!(records.len() >= names.len(), "{records:?}");
+        records
+            .iter()
+            .map(|record| record.trim_start_matches(|char: char| char.is_ascii_hexdigit()).to_owned())
+            .collect()
     }
 }
 

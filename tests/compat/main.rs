@@ -24,6 +24,7 @@ mod format2;
 mod format3;
 mod format4;
 mod format5;
+mod format6;
 mod golden;
 mod harness;
 mod hidden_tables;

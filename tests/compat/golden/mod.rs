@@ -6,5 +6,6 @@ pub(crate) mod format2;
 pub(crate) mod format3;
 pub(crate) mod format4;
 pub(crate) mod format5;
+pub(crate) mod format6;
 mod snapshot;
 mod values;

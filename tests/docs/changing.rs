@@ -1,6 +1,7 @@
 //! The edits and recipes of the page on changing a deployed handler.
 //!
 //! A program cannot have two versions of one handler, so a `Claim` stands in for the version that is not on the page.
+//! Only `releases` builds each version as a program.
 
 mod add_sequence;
 mod finer_key;
@@ -12,6 +13,7 @@ mod missing_sender;
 mod numeric_column;
 mod overlapping;
 mod rebuild;
+mod releases;
 mod removed_name;
 mod replay_without_sender;
 mod second_tenant;

@@ -12,6 +12,7 @@ extern crate self as my_service;
 
 mod audit;
 mod changing;
+mod compiler;
 mod default_privileges;
 mod deferred;
 mod early_return;

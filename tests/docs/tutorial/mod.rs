@@ -1,20 +1,23 @@
 //! Follows the tutorial from an empty folder: writes its files, runs its commands, and compares what they print.
 
-mod compiler;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use servers::{Server, Service, free_port};
 use tokio::process::Command;
 
-use self::compiler::{Compiler, Target};
+use crate::compiler::rustc;
 use crate::fixture::{page, repository};
 use crate::markdown::fenced_blocks;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Target {
+    Program,
+    Tests,
+}
+
 /// Someone who follows the page, with the service in one terminal and a shell in another.
 struct Reader {
-    compiler: Compiler,
     directory: PathBuf,
     /// The variables and functions that the shell has been given so far.
     definitions: String,
@@ -69,7 +72,15 @@ impl Reader {
             service.kill().await;
         }
         let url = self.shell("printf %s $DATABASE_URL").await;
-        format!("'{}'", self.compiler.build(&self.directory, &url, target).display())
+        let executable = self.directory.join("credits");
+        // Only the dependencies that the page's manifest names.
+        let manifest = fs::read_to_string(self.directory.join("Cargo.toml")).unwrap().replace('-', "_");
+        let mut rustc = rustc("credits", "credits", |name| manifest.contains(&format!("\n{name} = ")));
+        rustc.arg(if cfg!(snapshot_rust) { "--deny=warnings" } else { "--cap-lints=allow" });
+        rustc.args(["src/main.rs", "-o"]).arg(&executable).args((target == Target::Tests).then_some("--test"));
+        rustc.env("CARGO_MANIFEST_DIR", &self.directory).env("DATABASE_URL", url).env_remove("SQLX_OFFLINE");
+        crate::readme::run(&self.directory, &mut rustc);
+        format!("'{}'", executable.display())
     }
 
     async fn start(&mut self, program: &str) -> String {
@@ -126,7 +137,6 @@ async fn the_tutorial_ends_in_a_working_service() {
 
     let folder = tempfile::tempdir().unwrap();
     let mut reader = Reader {
-        compiler: Compiler::new(),
         directory: folder.path().to_owned(),
         definitions: "unset LISTEN RUST_LOG\nexport no_proxy=127.0.0.1 PSQLRC=/dev/null\n".to_owned(),
         service: None,

@@ -1,6 +1,7 @@
 //! `migrate` with its checks, and `purge`.
 
 mod altered_tables;
+mod edits;
 mod expiry_index;
 mod foreign_tables;
 mod migrate;

@@ -1,0 +1,75 @@
+//! Starts that involve no new edit are not refused, and do not make the records grow.
+
+use futures_util::future::join_all;
+
+use super::{KEY, OCCURRED_AT, Release, Site, events, handler, removed};
+
+const RECORDS: &str = "processed_messages_positions WHERE consumer = ''";
+
+/// Both senders have the same stored text, so either release finds the claims of the other.
+fn release(sender: &str, revision: i64) -> Release {
+    let options = format!("{KEY}, sender = {sender:?}, revision = {revision}");
+    Release::new(&[handler("fulfil", &options), handler("bill", KEY), removed("shop.fax")])
+}
+
+#[tokio::test]
+async fn restarts_concurrent_starts_and_rollbacks_succeed() {
+    let (old, new) = (release("acme", 1), release("{event.tenant}", 2));
+    let events = events(3);
+    // Either release may create the tables, or both at once.
+    for first in [vec![&old], vec![&new], vec![]] {
+        for site in Site::all().await {
+            for release in &first {
+                site.run(release, &events[..1]).await;
+            }
+            join_all([&old, &new, &old, &new].map(|release| site.run(release, &events[..2]))).await;
+            let records = site.count(RECORDS).await;
+            assert!(records <= 4 * 3, "{records}");
+            for release in [&new, &old, &new] {
+                assert_eq!(site.run(release, &events).await, "");
+            }
+            assert_eq!(site.count(RECORDS).await, records);
+            site.assert_effects("fulfil", &events).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_revision_confirms_one_edit_and_the_error_names_an_unused_one() {
+    let (first, second) = (release("acme", 1), release("{event.tenant}", 2));
+    let (edited_again, lowered) = (release("shop", 2), release("{event.tenant}", 1));
+    for site in Site::all().await {
+        site.run(&first, &events(1)).await;
+        site.run(&second, &events(1)).await;
+        for release in [&edited_again, &lowered] {
+            let error = site.refusal(release, &events(1)).await;
+            assert!(error.contains("`revision = 3`") && !error.contains("shop.bill"), "{error}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_retention_is_compared_with_the_shortest_that_has_run() {
+    let with = |retention: &str| {
+        Release::new(&[handler("fulfil", &format!("{KEY}, {OCCURRED_AT}, retention = {retention:?}"))])
+    };
+    let (month, week, fortnight) = (with("30d"), with("7d"), with("14d"));
+    for site in Site::all().await {
+        site.run(&month, &[]).await;
+        site.run(&week, &[]).await;
+        site.refusal(&fortnight, &[]).await;
+    }
+}
+
+/// Their deliveries fail until one gets a name of its own, so either may keep the shared one.
+#[tokio::test]
+async fn handlers_that_collided_can_be_corrected() {
+    let by_order = r#"consumer = "shop.pay", key = "order-{event.id}""#;
+    let collided = Release::new(&[handler("pay", KEY).called_by(""), handler("refund", by_order).called_by("")]);
+    let corrected = Release::new(&[handler("pay", r#"key = "pay-{event.id}""#)]);
+    for site in Site::all().await {
+        site.run(&collided, &[]).await;
+        site.run(&corrected, &events(1)).await;
+        site.assert_effects("pay", &events(1)).await;
+    }
+}

@@ -3,12 +3,11 @@
 use std::fs;
 use std::time::Instant;
 
-use idempotent_runtime::{Claim, Outcome, deliver_batch, replay_batch};
+use idempotent_runtime::{Claim, Outcome, deliver_batch, per_message, replay_batch};
 use sqlx::{Pool, Transaction};
 
 use crate::Result;
 use crate::backend::{self, ACCOUNTS, Backend};
-use crate::batch_results::per_message;
 use crate::child::{Child, Urls};
 use crate::handlers::random_id;
 use crate::trial::{Bulk, Sample, Trial};

@@ -5,7 +5,6 @@
 #![allow(clippy::cast_precision_loss, reason = "counts become rates and ratios")]
 
 mod backend;
-mod batch_results;
 mod bulk;
 mod capacity;
 mod cases;

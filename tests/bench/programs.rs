@@ -8,7 +8,7 @@ use std::{env, fs};
 
 use crate::Result;
 
-const RELEASE: &str = "73d97a4";
+const RELEASE: &str = "69c1c6f6";
 const SOURCES: &str = env!("CARGO_MANIFEST_DIR");
 
 pub(crate) fn target_directory() -> Result<PathBuf> {
@@ -69,10 +69,6 @@ fn manifest() -> Result<String> {
         [[bin]]
         name = 'bench-baseline'
         path = '{SOURCES}/main.rs'
-
-        [features]
-        default = ['baseline']
-        baseline = []
 
         [dependencies]
         {dependencies}"

@@ -5,11 +5,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use idempotency_kit::RedisStore;
-use idempotent_runtime::Outcome;
+use idempotent_runtime::{Outcome, per_message};
 use sqlx::Pool;
 
 use crate::backend::{ACCOUNTS, Backend};
-use crate::batch_results::per_message;
 use crate::handlers::{self, Action, Credit};
 use crate::trial::{Load, Method, Variant, Workload};
 use crate::turns::{self, Deliver, Delivered};

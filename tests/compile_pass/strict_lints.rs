@@ -176,6 +176,16 @@ pub async fn joined(_tx: &mut SqliteTransaction<'_>, id: u64) -> sqlx::Result<u6
     Ok(id)
 }
 
+async fn save(tx: &mut SqliteTransaction<'_>, cents: i64) -> sqlx::Result<i64> {
+    sqlx::query_scalar("SELECT ?").bind(cents).fetch_one(&mut **tx).await
+}
+
+// The helper's argument and the owned event's field each get a probe.
+#[idempotent(key = "{event.id}")]
+async fn probed(tx: &mut SqliteTransaction<'_>, event: CreditGranted) -> sqlx::Result<i64> {
+    save(tx, event.cents).await
+}
+
 async fn callers(pool: &SqlitePool, pg: &sqlx::PgPool) -> sqlx::Result<()> {
     let id = Id(1);
     let event = CreditGranted { cents: 1, created: UnixSeconds(1), id, kind: Kind::Credit };
@@ -191,6 +201,7 @@ async fn callers(pool: &SqlitePool, pg: &sqlx::PgPool) -> sqlx::Result<()> {
     batch(pool, vec![]).await?;
     mutable_batch(pool, vec![id], "a", "b").await?;
     every_option(pool, &event).await?;
+    probed(pool, event).await?;
     Ok(())
 }
 

@@ -16,3 +16,4 @@ mod probe;
 
 pub(crate) use body::probe_body;
 pub(crate) use options::check_options;
+pub(crate) use probe::never_reached;

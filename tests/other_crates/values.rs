@@ -70,7 +70,12 @@ async fn flattened_keys(client: &Client<'_>) {
     for value in &values {
         for status in &values {
             client.assert_replayed(payment(status.clone(), "note", value)).await;
-            client.assert_withheld(payment(status.clone(), STATUS, value)).await;
+            let twice = payment(status.clone(), STATUS, value);
+            if status == value {
+                assert_eq!(client.repeat(twice.clone()).await.map(|copy| json!(copy)), Some(json!(twice)));
+            } else {
+                client.assert_withheld(twice).await;
+            }
         }
         // The key holds another type than the field, so the JSON cannot be read back at all.
         client.assert_withheld(payment(1_u8, STATUS, value)).await;

@@ -6,6 +6,7 @@ use std::fmt::Debug;
 use idempotent_runtime::{Outcome, idempotent, join_replay, replay, replay_batch};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use servers::log;
 use sqlx::Transaction;
 
@@ -93,6 +94,26 @@ async fn a_flattened_key_before_its_field_is_not_stored() {
 }
 
 #[tokio::test]
+async fn a_member_that_is_written_twice_with_one_value_is_replayed() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    struct Created {
+        id: u8,
+        #[serde(flatten)]
+        resource: Value,
+    }
+    let world = World::new().await;
+    let created = Created { id: 7, resource: json!({"id": 7, "name": "Ada"}) };
+    let mut outcomes = Vec::new();
+    for _ in 0..2 {
+        outcomes.push(alone(&world, "alone", &created).await);
+        outcomes.push(joined(&world, "joined", &created).await);
+        outcomes.extend(in_batch(&world, &[("in a batch", &created)]).await);
+    }
+    assert_eq!(outcomes[..3], vec![Outcome::Processed(created); 3]);
+    assert_eq!(outcomes[3..], vec![Outcome::Replayed(Created { id: 7, resource: json!({"name": "Ada"}) }); 3]);
+}
+
+#[tokio::test]
 async fn an_untagged_variant_is_not_replayed_as_an_earlier_one() {
     assert_not_stored(REFUNDED).await;
 }
@@ -120,14 +141,14 @@ async fn a_batch_stores_the_values_beside_one_that_loses_a_member() {
     check(ACCEPTED, REFUNDED).await;
 }
 
-#[idempotent(key = "{key}", sender = "{account}", replay)]
+#[idempotent(key = "{key}", sender = "{account}", replay, batch(name = "decline_all", over = "key"))]
 async fn decline(tx: &mut Transaction<'_, Db>, account: u8, key: &str, metadata_key: &str) -> sqlx::Result<Payment> {
     record(tx, key).await?;
     Ok(declined(metadata_key))
 }
 
 #[tokio::test]
-async fn a_warning_names_the_type_of_a_value_that_is_not_stored() {
+async fn a_warning_names_the_message_and_the_type_of_a_value_that_is_not_stored() {
     let world = World::new().await;
     log::start();
     assert!(decline(&world.pool, 1, "whole", "note").await.unwrap().is_processed());
@@ -135,7 +156,18 @@ async fn a_warning_names_the_type_of_a_value_that_is_not_stored() {
 
     assert!(decline(&world.pool, 1, "lossy", "status").await.unwrap().is_processed());
     assert_eq!(decline(&world.pool, 1, "lossy", "status").await.unwrap(), Outcome::Duplicate);
-    assert!(log::has_line(&["WARN", "the value is not stored", "lossy_values::Payment"]), "{}", log::text());
+    decline_all(&world.pool, 1, &["whole", "first", "second"], "status").await.unwrap();
+
+    // Only the event's own fields count, because a subscriber need not show spans.
+    let log = log::text();
+    let warnings = log.lines().filter(|line| line.contains("WARN"));
+    let warnings: Vec<_> = warnings.filter_map(|line| Some(line.split_once("the value is not stored")?.1)).collect();
+    assert_eq!(warnings.len(), 3, "{log}");
+    for (warning, key) in warnings.into_iter().zip(["lossy", "first", "second"]) {
+        for text in [r#"consumer="tests.decline""#, r#"sender="1""#, &format!("key={key:?}"), "lossy_values::Payment"] {
+            assert!(warning.contains(text), "{warning} lacks {text}");
+        }
+    }
 }
 
 #[tokio::test]

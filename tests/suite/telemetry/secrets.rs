@@ -136,7 +136,7 @@ async fn logs_hold_no_value_and_no_fingerprinted_content() {
     change_type::<Talkative>(&pool, "custom", json!([TOKEN])).await;
     change_type::<u8>(&pool, "long", json!("a".repeat(100_000))).await;
     change_type::<BTreeMap<String, Refund>>(&pool, "renamed", json!({TOKEN: {TOKEN: CARD}})).await;
-    for (key, note) in [("replaced", json!(TOKEN)), ("unreadable", json!(CARD))] {
+    for (key, note) in [("replaced", json!(TOKEN.repeat(2))), ("unreadable", json!(CARD))] {
         let metadata = BTreeMap::from([("note".to_owned(), note)]);
         lose_member(&pool, key, Annotated { note: TOKEN.to_owned(), metadata }).await;
     }

@@ -5,6 +5,8 @@
 //! | A flattened map has a field's name as a key | `{"status":"declined","status":"paid"}` | `{"status":"paid"}` |
 //! | An earlier variant of an untagged enum also fits | `{"id":1,"cents":9}` | `{"id":1}` |
 //!
+//! A member that is written twice with one value loses nothing.
+//!
 //! This cannot wait for a replay, where the second would look like a field that was removed.
 
 use std::collections::HashSet;
@@ -34,10 +36,10 @@ pub(super) fn loses_member<T: Serialize + DeserializeOwned>(json: &str, copy: &T
 
 /// Returns whether an object has two members with one name.
 pub(super) fn repeats_name(json: &str) -> bool {
-    Outline::of(json).is_some_and(|original| merges_members(&original, &Outline::default()))
+    Outline::as_written(json).is_some_and(|original| original.has_repeats())
 }
 
-/// Returns whether two members with one name have become one, whatever they hold.
+/// Returns whether two members with one name and different values have become one.
 fn merges_members(original: &Outline, copy: &Outline) -> bool {
     original.repeats > copy.repeats
         || original.members().any(|(name, member)| merges_members(member, copy.member(name)))

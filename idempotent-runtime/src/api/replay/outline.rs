@@ -9,6 +9,8 @@ use std::sync::LazyLock;
 
 use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
+use super::distinct::distinct_members;
+
 /// What a text has at one path of names.
 ///
 /// The items of an array share their path, because a set writes them in any order. So in `[{"id":1},{"id":null}]`,
@@ -28,11 +30,24 @@ pub(super) struct Outline {
 }
 
 impl Outline {
+    /// Counts a member once if its object has it several times with the same value.
+    ///
     /// Returns `None` if `serde_json` cannot parse all of it, as with a `RawValue` that holds `1e999`.
     pub(super) fn of(json: &str) -> Option<Self> {
+        let outline = Self::as_written(json)?;
+        if outline.has_repeats() { Self::as_written(&distinct_members(json)?) } else { Some(outline) }
+    }
+
+    /// Counts every member.
+    pub(super) fn as_written(json: &str) -> Option<Self> {
         let mut root = Self::default();
         root.deserialize(&mut serde_json::Deserializer::from_str(json)).ok()?;
         Some(root)
+    }
+
+    /// Returns whether an object at this path, or inside one, has two members with one name.
+    pub(super) fn has_repeats(&self) -> bool {
+        self.repeats > 0 || self.members.values().any(Self::has_repeats)
     }
 
     pub(super) fn members(&self) -> impl Iterator<Item = (&String, &Self)> {

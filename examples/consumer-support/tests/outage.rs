@@ -1,11 +1,11 @@
-//! The outages that are not transient, and must still use up none of a message's attempts.
+//! An outage uses up none of a message's attempts, even if it is not transient. A transient error need not be an outage.
 
 use std::cell::Cell;
 
 use consumer_support::{Shutdown, outage};
-use idempotent_runtime::{Claim, Outcome, deliver, is_transient, migrate};
+use idempotent_runtime::{Claim, Outcome, deliver, idempotent, is_transient, migrate};
 use servers::PostgresFixture;
-use sqlx::{Executor as _, PgPool};
+use sqlx::{Executor as _, PgPool, PgTransaction};
 
 /// The number of calls that fail before the outage ends.
 const FAILURES: usize = 2;
@@ -56,4 +56,26 @@ async fn a_message_waits_while_the_login_is_refused() {
     database.execute("GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO app").await;
     let options = (*database.pool.connect_options()).clone().username("app").password("secret");
     check_waits(&database, &PgPool::connect_lazy_with(options), "28000", "ALTER ROLE app LOGIN").await;
+}
+
+#[idempotent(key = "{id}", batch(name = "run_all", over = "id"))]
+async fn run(tx: &mut PgTransaction<'_>, id: &str) -> sqlx::Result<()> {
+    if id == "slow" {
+        tx.execute("SET LOCAL statement_timeout = 1").await?;
+        tx.execute("SELECT pg_sleep(60)").await?;
+    }
+    Ok(())
+}
+
+/// Waiting for that message would block the consumer for good.
+#[tokio::test]
+async fn one_messages_timeout_in_a_batch_is_no_outage() {
+    let database = database().await;
+    let was_called = Cell::new(false);
+    let handler = || async {
+        assert!(!was_called.replace(true), "the batch's error was taken for an outage");
+        Ok(run_all(&database.pool, &["quick", "slow"]).await?)
+    };
+    let error = outage::retry_message(&Shutdown::new(), handler).await.unwrap().unwrap_err();
+    assert!(is_transient(&error), "{error}");
 }

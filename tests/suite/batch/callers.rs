@@ -2,11 +2,14 @@
 
 use std::error::Error as StdError;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use idempotent_runtime::{Disposition, Error, dead_letter, deliver_batch, idempotent};
+use idempotent_runtime::{Disposition, Error, dead_letter, deliver_batch, idempotent, is_transient};
 use sqlx::{Executor as _, Pool, Transaction};
 
 use crate::Db;
+use crate::suite::harness::held_claims::hold;
+use crate::suite::harness::wrappers::assert_classified;
 use crate::suite::harness::{World, claim, record};
 
 const IDS: [&str; 4] = ["a", "b", "c", "d"];
@@ -111,6 +114,34 @@ async fn a_batch_is_acknowledged_only_once_every_message_has_its_effect() {
             world.run("DELETE FROM effects").await;
             world.run("DELETE FROM processed_messages").await;
         }
+    }
+}
+
+#[tokio::test]
+async fn a_caller_that_retries_only_transient_errors_outlasts_another_writer() {
+    let world = World::new().await;
+    let call = || {
+        let claims = IDS.map(|id| Ok(claim(id).wait(Duration::from_millis(10))));
+        Box::pin(deliver_batch(&world.pool, claims, async |tx, index| record(tx, IDS[index]).await))
+    };
+    let holder = hold(&world, &IDS).await;
+    assert!(is_transient(&call().await.unwrap_err()));
+    assert_classified(true, 503, async || call().await.unwrap_err().into()).await;
+
+    holder.rollback().await.unwrap();
+    while let Err(error) = call().await {
+        assert!(is_transient(&error), "{error}");
+    }
+    assert_eq!(world.effect_ids().await, IDS);
+}
+
+#[tokio::test]
+async fn the_whole_error_is_transient_only_if_the_handlers_is() {
+    let world = World::new().await;
+    for (kind, transient, status) in [(Kind::Transient, true, 503), (Kind::Poison, false, 500)] {
+        let fault = Fault { kind, pool: world.pool.clone(), is_over: AtomicBool::new(false) };
+        let call = || Box::pin(grant_all(&world.pool, &IDS, &fault));
+        assert_classified(transient, status, async || call().await.unwrap_err().into()).await;
     }
 }
 

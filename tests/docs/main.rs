@@ -47,4 +47,5 @@ mod senders;
 mod stripe;
 mod tenants;
 mod ties;
+mod transports;
 mod tutorial;

@@ -160,12 +160,12 @@ fn other_values_are_rejected() {
 
 #[test]
 fn a_second_allow_adds_its_rules() {
-    let options = [KEY, r#"sender = "api", replay, fingerprint = "{id}""#];
-    let allows = ["allow(replay_without_sender)", "allow(fingerprint_of_the_key)"];
-    for allow in allows {
-        assert!(expand(&[&options[..], &[allow]].concat()).contains("compile_error"), "{allow}");
-    }
-    assert!(!expand(&[options, allows].concat()).contains("compile_error"));
+    let options = r#"key = "{id}", sender = "api", replay, fingerprint = "{id}""#;
+    let (first, second) = ("allow(replay_without_sender)", "allow(fingerprint_of_the_key)");
+    assert_is_rejected(&[options, first], second);
+    assert_is_rejected(&[options, second], first);
+    let expanded = expand_valid(&[first, options, second]);
+    assert!(!expanded.contains(first) && !expanded.contains(second), "{expanded}");
 }
 
 #[test]

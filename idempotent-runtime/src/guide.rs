@@ -20,7 +20,7 @@
 //! |---|---|
 //! | [HTTP](http) | An `Idempotency-Key` endpoint, replayed responses, webhook statuses |
 //! | [Other services](services) | Sending mail and calling payment APIs |
-//! | [Transports](transports) | RabbitMQ, NATS, Kafka and SQS |
+//! | [Transports](transports) | RabbitMQ, NATS, Kafka, SQS and change data capture |
 //! | [Transactions](transactions) | Joining your own transaction, isolation, timeouts |
 //! | [Batches](batches) | Many messages in one transaction |
 //! | [Ordering](order) | Messages that arrive out of order, stream offsets |

@@ -1,24 +1,25 @@
-//! The options that decide whether a handler finds the rows that it has stored, in the form that `migrate` records.
+//! What `migrate` records of a handler: its crate, and the options that decide whether it finds the rows that it has stored.
 
 use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
 
+use crate::catalog::Registration;
 use crate::claim::retention_micros;
-use crate::handler::Handler;
 use crate::key::{shape, to_hex};
 
-/// How much of a shape's SHA-256 is kept. Three digests and a crate's name must fit into a sender.
+/// How much of a SHA-256 is kept. Four digests and a crate's name must fit into a sender.
 const DIGEST_BYTES: usize = 4;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Definition {
+    pub(super) crate_id: String,
     pub(super) revision: i64,
     pub(super) shapes: Shapes,
     pub(super) retention_micros: i64,
 }
 
-/// The hexadecimal digest of each template's [`shape`]. An absent option has the empty shape.
+/// The digest of each template's [`shape`]. An absent option has the empty shape.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Shapes {
     pub(super) key: String,
@@ -27,12 +28,29 @@ pub(super) struct Shapes {
 }
 
 impl Definition {
-    pub(super) fn of(handler: &Handler) -> Self {
-        let digest = |template| to_hex(&Sha256::digest(shape(template))[..DIGEST_BYTES]);
+    pub(super) fn of(entry: &Registration) -> Self {
+        let handler = &entry.handler;
+        let [key, sender, entity] =
+            [handler.key, handler.sender, handler.entity].map(|template| digest(&shape(template)));
         Self {
+            crate_id: crate_id(entry),
             revision: handler.revision,
-            shapes: Shapes { key: digest(handler.key), sender: digest(handler.sender), entity: digest(handler.entity) },
+            shapes: Shapes { key, sender, entity },
             retention_micros: retention_micros(handler.retention.map(Duration::from_secs)),
         }
     }
+}
+
+/// Returns a digest that identifies the handler's crate.
+///
+/// Its name is not enough: `src/main.rs` and `src/lib.rs` have the same one, and so can the binaries of two packages.
+pub(super) fn crate_id(entry: &Registration) -> String {
+    let package = entry.handler.default_name.split('.').next().unwrap_or_default();
+    let kind = if entry.is_binary { "binary" } else { "other" };
+    let name = entry.module.split("::").next().unwrap_or_default();
+    digest(&format!("{package} {kind} {name}"))
+}
+
+fn digest(text: &str) -> String {
+    to_hex(&Sha256::digest(text)[..DIGEST_BYTES])
 }

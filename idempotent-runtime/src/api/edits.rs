@@ -36,7 +36,7 @@ impl Edit {
     fn find(entry: &Registration, recorded: &[Record]) -> Option<Self> {
         let name = entry.handler.consumer;
         let new = Record::of_handler(entry).definition?;
-        let own = recorded.iter().filter(|old| old.name == name && old.may_be_from_crate_of(entry.module));
+        let own = recorded.iter().filter(|old| old.name == name && old.may_be_from_crate_of(entry));
         let own: Vec<&Definition> = own.filter_map(|old| old.definition.as_ref()).collect();
         let next_revision = own.iter().map(|old| old.revision).max()?.saturating_add(1);
         let earlier: Vec<_> = own.into_iter().filter(|old| old.revision == new.revision).collect();

@@ -18,8 +18,8 @@ async fn revised(tx: &mut Transaction<'_, Db>, id: &str, #[claim] claim: &Claim)
 
 /// Edits the record of [`NAME`] to that of an earlier release with another key.
 async fn earlier_key(world: &World, revision: i64) {
-    let sender = concat!("1f/00000000/e3b0c442/e3b0c442.", env!("CARGO_CRATE_NAME"));
-    let set = format!("sender = '{sender}', token = {revision}");
+    // The digest of the shape `{}`.
+    let set = format!("sender = replace(sender, '/44136fa3/', '/00000000/'), token = {revision}");
     world.run(&format!("UPDATE processed_messages_positions SET {set} WHERE entity = '{NAME}'")).await;
 }
 

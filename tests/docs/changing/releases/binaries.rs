@@ -1,9 +1,16 @@
-//! Two binaries of one package share the tables.
+//! Several programs share the tables.
 
-use super::{KEY, Release, Site, events, handler};
+use super::{Crate, KEY, Release, SHOP, Site, events, handler, removed};
 
-fn binary(crate_name: &str, functions: &[&str]) -> Release {
-    Release::of_binary(crate_name, &functions.iter().map(|name| handler(name, KEY)).collect::<Vec<_>>())
+/// A test of the package, or its library in another binary.
+const LIBRARY: Crate = Crate { is_binary: false, ..SHOP };
+
+fn binary(name: &'static str, functions: &[&str]) -> Release {
+    with_functions(Crate { name, ..SHOP }, functions)
+}
+
+fn with_functions(origin: Crate, functions: &[&str]) -> Release {
+    Release::of(origin, &functions.iter().map(|name| handler(name, KEY)).collect::<Vec<_>>())
 }
 
 /// Leaves the records as 0.2.0 writes them, without a crate or a definition.
@@ -44,13 +51,49 @@ async fn each_adds_handlers_and_starts_in_either_order() {
 }
 
 #[tokio::test]
+async fn a_library_adds_a_handler_beside_those_of_a_binary_with_its_name() {
+    let (main, library) = (with_functions(SHOP, &["pay"]), with_functions(LIBRARY, &["ship"]));
+    for site in Site::all().await {
+        site.run(&main, &[]).await;
+        site.run(&library, &[]).await;
+    }
+}
+
+#[tokio::test]
+async fn only_the_binary_that_had_a_name_in_format_4_has_to_state_its_removal() {
+    let before = binary("api", &["fax"]);
+    let after = Release::of(Crate { name: "api", ..SHOP }, &[removed("shop.fax")]);
+    let worker = binary("worker", &["ship"]);
+    for site in Site::all().await {
+        site.run(&before, &[]).await;
+        rewrite_as_format_4(&site).await;
+        // So far, the worker could be the program that had the name.
+        site.refusal(&worker, &[]).await;
+        site.run(&after, &[]).await;
+        site.run(&worker, &[]).await;
+    }
+}
+
+#[tokio::test]
 async fn each_can_use_one_name_with_its_own_templates() {
-    let api = binary("api", &["pay"]);
-    let worker = Release::of_binary("worker", &[handler("pay", r#"key = "job-{event.id}", sender = "worker""#)]);
+    let origins = [
+        SHOP,
+        LIBRARY,
+        Crate { name: "worker", ..SHOP },
+        Crate { package: "billing", ..SHOP },
+        Crate { name: "\u{3b1}", ..SHOP },
+        Crate { name: "\u{3b2}", ..SHOP },
+    ];
+    let build = |(index, origin)| {
+        let options = format!(r#"consumer = "shared", key = "v{index}:{{event.id}}""#);
+        Release::of(origin, &[handler("pay", &options)])
+    };
+    let releases: Vec<_> = origins.into_iter().enumerate().map(build).collect();
     for site in Site::all().await {
         for _ in 0..2 {
-            assert_eq!(site.run(&api, &[]).await, "");
-            assert_eq!(site.run(&worker, &[]).await, "");
+            for release in &releases {
+                assert_eq!(site.run(release, &[]).await, "");
+            }
             rewrite_as_format_4(&site).await;
         }
     }

@@ -87,7 +87,18 @@ fn removed(name: &str) -> Handler {
     Handler { source: format!("removed!({name:?});"), call: String::new() }
 }
 
-/// A compiled program of the package `shop`.
+/// The crate that has a release's handlers.
+#[derive(Clone, Copy)]
+struct Crate {
+    package: &'static str,
+    name: &'static str,
+    is_binary: bool,
+}
+
+/// The `src/main.rs` of the package `shop`.
+const SHOP: Crate = Crate { package: "shop", name: "shop", is_binary: true };
+
+/// A compiled program.
 struct Release {
     executable: PathBuf,
     _directory: TempDir,
@@ -95,10 +106,10 @@ struct Release {
 
 impl Release {
     fn new(handlers: &[Handler]) -> Self {
-        Self::of_binary("shop", handlers)
+        Self::of(SHOP, handlers)
     }
 
-    fn of_binary(crate_name: &str, handlers: &[Handler]) -> Self {
+    fn of(Crate { package, name, is_binary }: Crate, handlers: &[Handler]) -> Self {
         let service = concat!(env!("CARGO_MANIFEST_DIR"), "/changing/releases/service.rs");
         let calls: String = handlers.iter().map(|handler| handler.call.as_str()).collect();
         let items: String = handlers.iter().map(|handler| handler.source.as_str()).collect();
@@ -106,8 +117,10 @@ impl Release {
 
         let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         fs::write(directory.path().join("main.rs"), source).unwrap();
-        crate::readme::run(directory.path(), rustc("shop", crate_name, |_| true).arg("main.rs"));
-        Self { executable: directory.path().join(crate_name), _directory: directory }
+        let mut rustc = rustc(package, name, |_| true);
+        rustc.arg("main.rs").envs(is_binary.then_some(("CARGO_BIN_NAME", name)));
+        crate::readme::run(directory.path(), &mut rustc);
+        Self { executable: directory.path().join(name), _directory: directory }
     }
 }
 

@@ -1,9 +1,13 @@
 //! Checks a handler against rollback, redelivery, concurrent delivery and cancellation.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::future::poll_fn;
 use std::io::{self, Write as _};
+use std::pin::pin;
 use std::sync::Once;
+use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -13,6 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::database::Database;
 use crate::outcome::Outcome;
 use crate::pipeline::nesting::{Stage, cancel_at};
+use crate::store::on_drop::IS_COMMITTING_LEVEL;
 use crate::store::request::{RawValue, fetch_text};
 use crate::store::timeout::{CHECK_CLEANUP_TIMEOUT, CLEANUP_TIMEOUT};
 use crate::store::token::random_token;
@@ -182,7 +187,7 @@ impl<DB: Database, T, E: Debug, F: AsyncFn(u64) -> Result<Outcome<T>, E>> Check<
 
         let mut changes = Vec::new();
         for awaits in 0.. {
-            let delivery = cancel_at(Stage::BeforeHandler, awaits, (self.deliver)(message));
+            let delivery = cancel_after(awaits, (self.deliver)(message));
             let result = self.watch(CHECK_CLEANUP_TIMEOUT.scope(needed.min(CLEANUP_TIMEOUT), delivery)).await?;
             let after = Snapshot::read(self.pool).await?;
             if let Some(table) = before.first_difference(&after) {
@@ -233,6 +238,28 @@ impl<DB: Database, T, E: Debug, F: AsyncFn(u64) -> Result<Outcome<T>, E>> Check<
             }
         }
     }
+}
+
+/// Drops a delivery this many awaits after its handler has started. Returns `None` if that happened.
+///
+/// On MySQL, a `join` that is committing its level goes on to its next await, which leaves the same work in the transaction. A
+/// drop there would make the pool replace the connection, and the new one could hang, because it has prepared no statements.
+async fn cancel_after<F: Future>(awaits: u32, delivery: F) -> Option<F::Output> {
+    let cancel = async {
+        let mut delivery = pin!(delivery);
+        if let Some(output) = cancel_at(Stage::BeforeHandler, awaits, delivery.as_mut()).await {
+            return Some(output);
+        }
+        if !IS_COMMITTING_LEVEL.with(Cell::get) {
+            return None;
+        }
+        poll_fn(|context| match delivery.as_mut().poll(context) {
+            Poll::Pending if !IS_COMMITTING_LEVEL.with(Cell::get) => Poll::Ready(None),
+            poll => poll.map(Some),
+        })
+        .await
+    };
+    IS_COMMITTING_LEVEL.scope(Cell::new(false), cancel).await
 }
 
 fn fail<T>(problem: impl Into<String>) -> sqlx::Result<T> {

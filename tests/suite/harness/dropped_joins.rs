@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use idempotent_runtime::{Disposition, Outcome, idempotent};
+use sqlx::mysql::MySqlDatabaseError;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Pool};
 
 use crate::Db;
@@ -13,6 +14,13 @@ type Connection = <Db as sqlx::Database>::Connection;
 /// Whether the database refuses the commit, instead of rolling a dropped call back.
 pub(crate) fn refuses_commit() -> bool {
     <Db as sqlx::Database>::NAME == "PostgreSQL"
+}
+
+/// Returns whether this is the error that a call leaves on MySQL and MariaDB if it is dropped while it commits sqlx's level.
+pub(crate) fn is_left_by_a_drop(error: &sqlx::Error) -> bool {
+    let error = error.as_database_error().and_then(|error| error.try_downcast_ref::<MySqlDatabaseError>());
+    // ER_SP_DOES_NOT_EXIST
+    error.is_some_and(|error| error.number() == 1305 && error.message().contains("_sqlx_savepoint_"))
 }
 
 /// How the caller begins its transaction.
@@ -82,7 +90,8 @@ pub(crate) async fn assert_all_or_nothing(world: &World, pool: &Pool<Db>, begin:
     let claims = usize::try_from(world.claims().await).unwrap();
     let count = |id: &str| rows.iter().filter(|row| *row == id).count();
     if let Err(error) = &committed {
-        assert!(refuses_commit() && results.iter().any(Option::is_none), "{context}");
+        assert!(refuses_commit() || is_left_by_a_drop(error), "{context}");
+        assert!(results.iter().any(Option::is_none), "{context}");
         assert_eq!((Disposition::of(error), rows.len(), claims), (Disposition::Retry, 0, 0), "{context}");
     } else {
         assert_eq!(count("caller"), calls.len() + 1, "{context}");

@@ -6,15 +6,15 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use idempotent_runtime::{Outcome, deliver, join, testing};
-use sqlx::Executor as _;
+use idempotent_runtime::{Outcome, deliver, join, join_replay, testing};
 use sqlx::pool::PoolOptions;
+use sqlx::{AssertSqlSafe, Executor as _};
 use tokio::process::Command;
-use tokio::time::{pause, resume, sleep};
+use tokio::time::{pause, resume, sleep, timeout};
 
 use crate::IDENTIFIER_QUOTE;
 use crate::suite::harness::check::{assert_blames_a_helper, skip_seconds};
-use crate::suite::harness::{World, claim, deliver_to, record};
+use crate::suite::harness::{Tx, World, claim, deliver_to, record};
 
 #[tokio::test]
 async fn a_handler_passes_although_its_first_run_is_slow_and_its_test_creates_a_fixture() {
@@ -64,6 +64,54 @@ async fn a_joined_handler_with_consecutive_numbers_passes_and_costs_no_connectio
         testing::check(&world.pool, deliver).await.unwrap();
         assert_eq!(OPENED.load(Ordering::Relaxed), 0, "with {connections} connections");
     }
+}
+
+async fn run_prepared(tx: &mut Tx<'_>, number: u32) -> sqlx::Result<()> {
+    let sql = AssertSqlSafe(format!("SELECT count(*) + {number} FROM effects"));
+    sqlx::query(sql).fetch_all(&mut **tx).await.map(drop)
+}
+
+/// On MySQL, the check would hang if it had a connection replaced, and then cancelled a prepare on the new one.
+async fn assert_check_ends(world: &World, deliver: impl AsyncFn(u64) -> sqlx::Result<Outcome<()>>, context: &str) {
+    let check = Box::pin(testing::check(&world.pool, deliver));
+    timeout(Duration::from_mins(5), check).await.expect(context).expect(context);
+}
+
+#[tokio::test]
+async fn a_joined_handler_passes_with_any_number_of_prepared_statements_and_connections() {
+    for statements in 1..=6 {
+        let checks = [1, 2, 5].map(async |connections| {
+            let world = World::with(PoolOptions::new().max_connections(connections)).await;
+            let deliver = async |n: u64| {
+                let (mut tx, claim) = (world.pool.begin().await?, claim(&n.to_string()));
+                let call = join(&mut tx, &claim, async |tx| {
+                    for number in 0..statements {
+                        run_prepared(tx, number).await?;
+                    }
+                    record(tx, "m").await
+                });
+                let outcome = call.await?;
+                tx.commit().await.map(|()| outcome)
+            };
+            assert_check_ends(&world, deliver, &format!("{statements} statements, {connections} connections")).await;
+        });
+        join_all(checks).await;
+    }
+}
+
+/// Only a delivery that is not cancelled prepares these statements, and the one that stores the value.
+#[tokio::test]
+async fn a_joined_handler_passes_if_its_caller_has_prepared_statements_after_the_call() {
+    let world = World::with(PoolOptions::new().max_connections(1)).await;
+    let deliver = async |n: u64| {
+        let mut tx = world.pool.begin().await?;
+        let outcome = join_replay(&mut tx, &claim(&n.to_string()), async |tx| record(tx, "m").await).await?;
+        for number in 0..3 {
+            run_prepared(&mut tx, number).await?;
+        }
+        tx.commit().await.map(|()| outcome)
+    };
+    assert_check_ends(&world, deliver, "one connection").await;
 }
 
 /// On MySQL, the check closes the connection of a cancelled delivery early, but not before its statement has ended.

@@ -33,7 +33,7 @@ pub(super) async fn create(
 
 /// Creates the savepoint, and inside it a level of sqlx for [`OnDrop::Level`].
 ///
-/// InnoDB keeps a copy of the pending full-text changes for each savepoint, which explains two of the statements.
+/// Releasing them must not create another savepoint, because MariaDB refuses that once the handler has read an Aria table.
 pub(super) async fn create_with_level(
     connection: &mut MySqlConnection,
     name: &str,
@@ -41,18 +41,20 @@ pub(super) async fn create_with_level(
 ) -> sqlx::Result<Option<Savepoint>> {
     let number = nested_levels::<MySql>(connection) + 1;
     let level = level_savepoint(number);
-    // If the level replaced an older savepoint of its name beneath ours, MariaDB would discard that one's copy, and a
-    // rollback would then drop the application's rows from the index.
+    // InnoDB keeps a copy of the pending full-text changes for each savepoint. If the level replaced an older savepoint of
+    // its name beneath ours, MariaDB would discard that one's copy, and a rollback would then drop the application's rows
+    // from the index.
     let remove_older = format!("SAVEPOINT {level}; RELEASE SAVEPOINT {level}; ");
-    let Some(plain) = create(connection, name, &remove_older).await? else { return Ok(None) };
+    let Some(savepoint) = create(connection, name, &remove_older).await? else { return Ok(None) };
     // Unlike `Connection::begin`, this does not roll back the application's level if it is cancelled.
-    begin_level::<MySql>(connection).await?;
+    match begin_level::<MySql>(connection).await {
+        // With autocommit off, the server reports a transaction only once it has used a table.
+        Err(sqlx::Error::BeginFailed) => {
+            connection.execute("SELECT 1 FROM processed_messages LIMIT 0").await?;
+            begin_level::<MySql>(connection).await?;
+        }
+        result => result?,
+    }
     *on_drop = OnDrop::Level(number);
-    Ok(Some(Savepoint {
-        // Releasing ours would remove the level's savepoint too, but would free only the copy of the one that is named.
-        release: format!("RELEASE SAVEPOINT {level}; {}; SAVEPOINT {level}", plain.release),
-        // The level's own rollback cannot do this: after a cancelled prepare, sqlx would wait in vain for its reply.
-        roll_back: format!("{}; SAVEPOINT {level}", plain.roll_back),
-        ..plain
-    }))
+    Ok(Some(savepoint))
 }

@@ -15,6 +15,8 @@ async fn stored_crates_reveal_a_new_consumer<DB: Engine>() {
     let db = TestDb::<DB>::load("format5").await;
     // The fixture has none of this program's other handlers, which would look renamed too.
     migrate(&db.pool).await.unwrap();
+    // Only the fixture's record of this name stays.
+    db.run("DELETE FROM processed_messages_positions WHERE entity = 'ledger.stated' AND token <> 0").await;
     db.run("UPDATE processed_messages_positions SET entity = 'tests.stated' WHERE entity = 'ledger.stated'").await;
     assert_not_migrated(&migrate(&db.pool).await.unwrap_err(), r#"`consumer = "tests.stated"`"#);
 

@@ -4,7 +4,7 @@ use std::error::Error as StdError;
 use std::ops::Deref;
 
 use super::probe::{Direct, Probe};
-use crate::transient::{is_transient, is_transient_by_source};
+use crate::classify::transient::{is_transient, is_transient_by_source};
 
 impl<'e, E: Deref<Target: StdError>> Probe<&'e E, Direct> {
     /// Returns the error inside a box, an `anyhow::Error` or the like.

@@ -2,6 +2,7 @@
 
 use sqlx::Pool;
 
+use crate::classify::transient::is_transient;
 use crate::database::Database;
 use crate::pipeline::attempt::{Attempts, Next};
 use crate::pipeline::commit::{claim_was_committed, reject_committed};
@@ -10,7 +11,6 @@ use crate::store::guard::read;
 use crate::store::pacing::back_off;
 use crate::store::timeout::REPLY_TIMEOUT;
 use crate::telemetry::InFlight;
-use crate::transient::is_transient;
 
 /// Waits until the server has ended the transaction of a cancelled handler. Fails if the handler had committed it.
 ///

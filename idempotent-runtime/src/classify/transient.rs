@@ -5,7 +5,7 @@ use std::error::Error as StdError;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
-use crate::disposition::Disposition;
+use super::disposition::Disposition;
 use crate::error::{Error, LossCause, causes, database_error, library_error};
 use crate::store::errors::{Fault, fault};
 

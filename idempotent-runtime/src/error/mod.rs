@@ -1,4 +1,6 @@
-//! The library's own errors.
+//! The library's own errors, and the forms in which callers get them.
+
+pub(crate) mod retry_forms;
 
 use std::error::Error as StdError;
 

@@ -2,9 +2,9 @@
 
 use std::error::Error as StdError;
 
-use crate::disposition::{Disposition, deciding_cause};
+use super::disposition::{Disposition, deciding_cause};
+use super::transient::is_transient;
 use crate::error::{Error, library_error};
-use crate::transient::is_transient;
 
 const BAD_REQUEST: u16 = 400;
 const CONFLICT: u16 = 409;

@@ -20,7 +20,7 @@ use crate::error::{Error, MAX_VALUE_DEPTH, MAX_VALUE_SIZE};
 /// Returns the text to store for a value. Returns `None`, and logs a warning, if it loses a member when it is read back.
 ///
 /// That is not an error, because it can depend on data that a client chooses, and then each retry would fail too.
-pub(super) fn encode<T: Serialize + DeserializeOwned>(claim: &Claim, value: &T) -> sqlx::Result<Option<String>> {
+pub(crate) fn encode<T: Serialize + DeserializeOwned>(claim: &Claim, value: &T) -> sqlx::Result<Option<String>> {
     let mut json = Vec::new();
     let mut depth = 0;
     let written = value.serialize(&mut serde_json::Serializer::with_formatter(&mut json, DepthLimit(&mut depth)));
@@ -58,7 +58,7 @@ pub(super) fn encode<T: Serialize + DeserializeOwned>(claim: &Claim, value: &T) 
 }
 
 /// Reads a stored value. Returns `None`, and logs a warning, if it does not have the type `T`.
-pub(super) fn decode<T: Serialize + DeserializeOwned>(claim: &Claim, json: &str) -> Option<T> {
+pub(crate) fn decode<T: Serialize + DeserializeOwned>(claim: &Claim, json: &str) -> Option<T> {
     let warn = |error: &String| {
         tracing::warn!(
             claim.consumer,
@@ -163,7 +163,7 @@ mod tests {
     use serde::{Deserialize, Serialize};
 
     use super::{decode, encode};
-    use crate::api::replay::tests::claim;
+    use crate::value::tests::claim;
 
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     enum Receipt {

@@ -1,19 +1,9 @@
 //! Stores what a handler returns, so that duplicates get the same answer.
 
-mod distinct;
-mod json;
-mod lossy;
-mod outline;
-mod renamed;
-mod round_trip;
-#[cfg(test)]
-mod tests;
-
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sqlx::{Pool, Transaction};
 
-use self::json::{decode, encode};
 use super::batch::{BatchError, process_batch};
 use super::call::{Call, Codec};
 use super::process::process;
@@ -21,6 +11,7 @@ use super::report::report_single;
 use crate::claim::Claim;
 use crate::database::Database;
 use crate::outcome::Outcome;
+use crate::value::{decode, encode};
 
 /// Works like [`deliver`](crate::deliver), and stores the handler's value. Duplicates get it as [`Outcome::Replayed`].
 ///

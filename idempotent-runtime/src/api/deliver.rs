@@ -2,11 +2,11 @@
 
 use sqlx::{Pool, Transaction};
 
-use super::call::Call;
-use super::process::process;
-use super::report::report_single;
 use crate::claim::Claim;
 use crate::database::Database;
+use crate::flow::call::Call;
+use crate::flow::process::process;
+use crate::flow::report::report_single;
 use crate::outcome::Outcome;
 
 /// Runs `handler` in a transaction that claims the message, unless an earlier delivery has claimed it.

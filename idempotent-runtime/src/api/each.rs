@@ -2,11 +2,11 @@
 
 use sqlx::{Pool, Transaction};
 
-use super::call::Call;
-use super::process::process;
-use super::report::report_each;
 use crate::claim::Claim;
 use crate::database::Database;
+use crate::flow::call::Call;
+use crate::flow::process::process;
+use crate::flow::report::report_each;
 use crate::outcome::Batch;
 use crate::pipeline::nesting::reported_index;
 

@@ -4,12 +4,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sqlx::{Pool, Transaction};
 
-use super::batch::{BatchError, process_batch};
-use super::call::{Call, Codec};
-use super::process::process;
-use super::report::report_single;
 use crate::claim::Claim;
 use crate::database::Database;
+use crate::flow::batch::{BatchError, process_batch};
+use crate::flow::call::{Call, Codec};
+use crate::flow::process::process;
+use crate::flow::report::report_single;
 use crate::outcome::Outcome;
 use crate::value::{decode, encode};
 
@@ -102,14 +102,4 @@ where
     F: AsyncFnOnce(&mut Transaction<'_, DB>, usize) -> Result<T, E> + Clone,
 {
     process_batch(pool, claims.into_iter().collect(), Some(Codec { encode, decode }), handler)
-}
-
-impl<'a, T: Serialize + DeserializeOwned, E> Call<'a, T, E> {
-    /// Delivers one message, and stores the handler's value.
-    #[must_use]
-    pub fn replay(claim: &'a Claim) -> Self {
-        let mut delivery = Self::single(claim).delivery;
-        delivery.replays = true;
-        Self::new(delivery, Some(Codec { encode, decode }))
-    }
 }

@@ -5,11 +5,11 @@ use std::time::Duration;
 use sqlx::Pool;
 
 use super::messages::{Failure, Group, Messages};
-use crate::api::call::{Codec, DeliveryError};
-use crate::api::report::skipped_outcome;
 use crate::claim::Claim;
 use crate::database::Database;
 use crate::error::{Error, LossCause};
+use crate::flow::call::{Codec, DeliveryError};
+use crate::flow::report::skipped_outcome;
 use crate::outcome::Outcome;
 use crate::pipeline::batch::contention::{Contention, Sharing};
 use crate::pipeline::batch::group_run::{Ending, GroupRun};

@@ -5,6 +5,8 @@ use tracing::Span;
 use crate::claim::Claim;
 use crate::pipeline::delivery::{Delivery, Mode, Verdict, Work};
 use crate::telemetry::{self, InFlight};
+#[cfg(feature = "replay")]
+use crate::value::{decode, encode};
 
 /// The messages for a handler that returns `Result<T, E>`, and what became of them.
 pub struct Call<'a, T, E> {
@@ -22,11 +24,11 @@ pub(super) enum DeliveryError<E> {
 }
 
 /// How values are stored and replayed.
-pub(super) struct Codec<T> {
+pub(crate) struct Codec<T> {
     /// Returns `None` if the value is not to be stored, because it would be replayed as another value.
-    pub(super) encode: fn(&Claim, &T) -> sqlx::Result<Option<String>>,
+    pub(crate) encode: fn(&Claim, &T) -> sqlx::Result<Option<String>>,
     /// Returns `None` if the stored value does not have the type `T`.
-    pub(super) decode: fn(&Claim, &str) -> Option<T>,
+    pub(crate) decode: fn(&Claim, &str) -> Option<T>,
 }
 
 impl<'a, T, E> Call<'a, T, E> {
@@ -69,6 +71,17 @@ impl<'a, T, E> Call<'a, T, E> {
                 None
             }
         }
+    }
+}
+
+#[cfg(feature = "replay")]
+impl<'a, T: serde::Serialize + serde::de::DeserializeOwned, E> Call<'a, T, E> {
+    /// Delivers one message, and stores the handler's value.
+    #[must_use]
+    pub fn replay(claim: &'a Claim) -> Self {
+        let mut delivery = Self::single(claim).delivery;
+        delivery.replays = true;
+        Self::new(delivery, Some(Codec { encode, decode }))
     }
 }
 

@@ -7,11 +7,11 @@ use std::io;
 use tracing::Span;
 
 use super::error::{BatchError, Failed, transient_source};
-use crate::api::call::DeliveryError;
-use crate::api::report::{report_failure, report_message};
 use crate::claim::Claim;
 use crate::classify::transient::is_transient;
 use crate::error::{Error, LossCause};
+use crate::flow::call::DeliveryError;
+use crate::flow::report::{report_failure, report_message};
 use crate::outcome::Outcome;
 use crate::pipeline::nesting::reported_index;
 use crate::pipeline::validation::validate;

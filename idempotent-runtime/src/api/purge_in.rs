@@ -5,9 +5,9 @@ use std::fmt::Display;
 use futures_util::future::BoxFuture;
 use sqlx::{PgPool, Postgres};
 
-use super::migrate::check_schema_name;
 use super::purge::delete_expired;
 use crate::error::Error;
+use crate::migrate::check_schema_name;
 use crate::store::guard::{ConnectionGuard, read};
 use crate::store::schema::Schema as _;
 use crate::store::schema::tables::{TableState, Tables, not_migrated};

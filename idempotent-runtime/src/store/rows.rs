@@ -4,6 +4,10 @@ use super::token::FORMAT_1_TOKEN;
 use crate::claim::Claim;
 use crate::options::Ties;
 
+/// Reads the rows in which `migrate` records the handlers. They are the positions of the empty consumer.
+pub(crate) const SELECT_RECORDS: &str =
+    "SELECT entity, sender, number, token FROM processed_messages_positions WHERE consumer = ''";
+
 /// One of the library's two tables.
 #[derive(Clone, Copy)]
 pub(crate) struct Table {

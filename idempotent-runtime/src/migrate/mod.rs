@@ -1,4 +1,12 @@
-//! Creates and upgrades the tables.
+//! Creates and upgrades the tables, and runs the checks that keep old messages from running again.
+
+mod checks;
+mod definition;
+mod edits;
+mod hidden_tables;
+mod records;
+pub(crate) mod removed_names;
+mod renames;
 
 use std::time::Duration;
 
@@ -6,8 +14,8 @@ use futures_util::future::BoxFuture;
 use sqlx::Pool;
 use tokio::time::{Instant, sleep};
 
-use super::handler_checks::check_handlers;
-use super::hidden_tables::check_other_schemas;
+use self::checks::check_handlers;
+use self::hidden_tables::check_other_schemas;
 use crate::catalog::log_collisions;
 use crate::database::Database;
 use crate::store::guard::{ConnectionGuard, read_and_keep};
@@ -137,7 +145,7 @@ pub async fn migrate_in(pool: &sqlx::PgPool, schema: &str) -> sqlx::Result<()> {
 }
 
 #[cfg(feature = "postgres")]
-pub(super) fn check_schema_name(schema: &str) -> sqlx::Result<()> {
+pub(crate) fn check_schema_name(schema: &str) -> sqlx::Result<()> {
     // PostgreSQL truncates longer names, which could give two tenants one schema.
     let problem = if !(1..=63).contains(&schema.len()) {
         "it must be 1 to 63 bytes long"

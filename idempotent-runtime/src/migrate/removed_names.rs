@@ -1,4 +1,7 @@
-//! The list of the names that a program states as removed, collected at link time.
+//! The names that a program states as removed, collected at link time, and the check that no handler has one.
+
+use crate::catalog::Registration;
+use crate::store::schema::tables::not_migrated;
 
 /// A name that is out of use, and where the program says so.
 #[derive(Debug)]
@@ -48,4 +51,17 @@ macro_rules! removed {
                 $crate::__private::Removal::new($consumer, ::core::module_path!());
         };
     };
+}
+
+/// Fails if a handler has a name that the program states as removed.
+pub(super) fn check_removed_names(handlers: &[&Registration]) -> sqlx::Result<()> {
+    let mut removed = IDEMPOTENT_RUNTIME_REMOVED.iter().map(|removal| removal.consumer);
+    let Some(name) = removed.find(|&name| handlers.iter().any(|entry| entry.handler.consumer == name)) else {
+        return Ok(());
+    };
+    Err(not_migrated(format!(
+        "`removed!({name:?})` names a handler of this program. If it is the handler that ran under that name, and its \
+         claims are still stored under it, delete the line. Otherwise old claims could skip its messages, or old \
+         messages run again: give it the `consumer` that it last ran under, or an unused one if it is new"
+    )))
 }

@@ -14,14 +14,14 @@ use std::time::Duration;
 use sqlx::Connection as _;
 
 use super::definition::{Definition, Shapes, crate_id};
+use super::removed_names::Removal;
 use crate::catalog::{Registration, collision};
 use crate::database::Database;
 use crate::options::Ties;
-use crate::removed_names::Removal;
 use crate::store::guard::read_on;
 use crate::store::interface::LockWait;
 use crate::store::request::fetch_text;
-use crate::store::rows::{NewPosition, PrimaryKey};
+use crate::store::rows::{NewPosition, PrimaryKey, SELECT_RECORDS};
 use crate::store::token::random_token;
 use crate::store::upsert::OnConflict;
 
@@ -30,8 +30,6 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What fits into a sender beside the random number and the digests.
 const MAX_CRATE_LEN: usize = 75;
-
-const RECORDS: &str = "SELECT entity, sender, number, token FROM processed_messages_positions WHERE consumer = ''";
 
 /// A consumer name that a program has had, for a handler or in `removed!`.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -55,7 +53,7 @@ impl Record {
         Self { name: (*consumer).to_owned(), crate_name: Some(crate_of(module)), definition: None }
     }
 
-    /// Reads a row of [`RECORDS`].
+    /// Reads a row of [`SELECT_RECORDS`].
     fn from_row(row: &[String]) -> Self {
         let (name, sender, number, token) = (&row[0], &row[1], &row[2], &row[3]);
         let (prefix, crate_name) = match sender.split_once('.') {
@@ -112,7 +110,7 @@ pub(super) async fn fetch_records<DB: Database>(
         if let Some(schema) = &schema {
             DB::use_schema(connection, schema).await?;
         }
-        fetch_text::<DB>(connection, RECORDS).await
+        fetch_text::<DB>(connection, SELECT_RECORDS).await
     })
     .await?;
     Ok(rows.iter().map(|row| Record::from_row(row)).collect())

@@ -5,13 +5,12 @@ use std::collections::BTreeSet;
 use tokio::time::timeout;
 
 use super::edits::check_edits;
-use super::recorded_names::{Record, TIMEOUT, fetch_records, insert_records};
+use super::records::{Record, TIMEOUT, fetch_records, insert_records};
+use super::removed_names::{IDEMPOTENT_RUNTIME_REMOVED, check_removed_names};
 use super::renames::check_renames;
 use crate::catalog::{Registration, registrations};
 use crate::database::Database;
-use crate::removed_names::IDEMPOTENT_RUNTIME_REMOVED;
 use crate::store::guard::ConnectionGuard;
-use crate::store::schema::tables::not_migrated;
 
 /// Fails if a handler seems to have been renamed or edited, and otherwise records what is new. Releases the connection.
 pub(super) async fn check_handlers<DB: Database>(
@@ -51,19 +50,6 @@ fn records_of_program(handlers: &[&Registration]) -> Vec<Record> {
     let removed = IDEMPOTENT_RUNTIME_REMOVED.iter().map(Record::of_removal);
     let unique: BTreeSet<_> = used.chain(removed).collect();
     unique.into_iter().collect()
-}
-
-/// Fails if a handler has a name that the program states as removed.
-fn check_removed_names(handlers: &[&Registration]) -> sqlx::Result<()> {
-    let mut removed = IDEMPOTENT_RUNTIME_REMOVED.iter().map(|removal| removal.consumer);
-    let Some(name) = removed.find(|&name| handlers.iter().any(|entry| entry.handler.consumer == name)) else {
-        return Ok(());
-    };
-    Err(not_migrated(format!(
-        "`removed!({name:?})` names a handler of this program. If it is the handler that ran under that name, and its \
-         claims are still stored under it, delete the line. Otherwise old claims could skip its messages, or old \
-         messages run again: give it the `consumer` that it last ran under, or an unused one if it is new"
-    )))
 }
 
 /// Why the records could not be read or written.

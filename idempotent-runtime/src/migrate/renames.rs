@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use super::recorded_names::Record;
+use super::records::Record;
 use crate::catalog::Registration;
 use crate::store::schema::tables::not_migrated;
 

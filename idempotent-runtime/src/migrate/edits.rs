@@ -5,7 +5,7 @@
 //! templates of its own.
 
 use super::definition::{Definition, Shapes};
-use super::recorded_names::Record;
+use super::records::Record;
 use crate::catalog::Registration;
 use crate::store::schema::tables::not_migrated;
 

@@ -114,9 +114,18 @@ fn is_permanent(error: &(dyn StdError + 'static)) -> Option<bool> {
 }
 
 fn is_permanent_library_error(error: &Error) -> bool {
-    match error {
-        Error::BatchInterrupted { .. } | Error::FingerprintMismatch { .. } | Error::ValueTooLarge { .. } => true,
-        Error::TransactionLost { claim_kept, cause, .. } => *claim_kept || *cause == LossCause::Outlived,
-        _ => error.is_invalid_message(),
+    matches!(error, Error::FingerprintMismatch { .. } | Error::ValueTooLarge { .. })
+        || error.is_invalid_message()
+        || copy_if_reported_once(error).is_some()
+}
+
+/// Copies an error that a redelivery would hide, because it would skip the message or repeat its writes.
+pub(crate) fn copy_if_reported_once(error: &Error) -> Option<Error> {
+    match *error {
+        Error::BatchInterrupted { consumer } => Some(Error::BatchInterrupted { consumer }),
+        Error::TransactionLost { consumer, claim_kept, cause } if claim_kept || cause == LossCause::Outlived => {
+            Some(Error::TransactionLost { consumer, claim_kept, cause })
+        }
+        _ => None,
     }
 }

@@ -8,8 +8,9 @@ use tracing::Span;
 
 use super::error::{BatchError, Failed, transient_source};
 use crate::claim::Claim;
+use crate::classify::disposition::copy_if_reported_once;
 use crate::classify::transient::is_transient;
-use crate::error::{Error, LossCause};
+use crate::error::Error;
 use crate::flow::call::DeliveryError;
 use crate::flow::report::{report_failure, report_message};
 use crate::outcome::Outcome;
@@ -105,7 +106,7 @@ impl<T, E: From<sqlx::Error>> Messages<T, E> {
             if let Err(DeliveryError::Library(error)) = &result {
                 self.has_transient_error |= is_transient(error);
                 if self.reported_once.is_none() {
-                    self.reported_once = copy_if_reported_once(error);
+                    self.reported_once = Error::find(error).and_then(copy_if_reported_once).map(Into::into);
                 }
             }
             self.results[index] = Some(report_message(&span, &claim, result));
@@ -175,18 +176,6 @@ fn copy_outage(error: &sqlx::Error) -> sqlx::Error {
     } else {
         sqlx::Error::Protocol(error.to_string())
     }
-}
-
-/// Copies an error that a redelivery would hide, because it would skip the message or repeat its writes.
-fn copy_if_reported_once(error: &sqlx::Error) -> Option<sqlx::Error> {
-    let copy = match *Error::find(error)? {
-        Error::BatchInterrupted { consumer } => Error::BatchInterrupted { consumer },
-        Error::TransactionLost { consumer, claim_kept, cause } if claim_kept || cause == LossCause::Outlived => {
-            Error::TransactionLost { consumer, claim_kept, cause }
-        }
-        _ => return None,
-    };
-    Some(copy.into())
 }
 
 /// Links each message to the next of its entity. Consecutive numbers need no link, because they cannot overtake.

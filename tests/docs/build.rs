@@ -5,6 +5,7 @@
 use std::path::PathBuf;
 use std::{env, fs, io};
 
+#[path = "harness/markdown.rs"]
 mod markdown;
 #[path = "../build.rs"]
 mod snapshot_rust;

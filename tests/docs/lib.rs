@@ -1,1 +1,1 @@
-//! An empty library. `tutorial/compiler.rs` finds the compiled dependencies through its doctests' command line.
+//! An empty library. `harness/compiler.rs` finds the compiled dependencies through its doctests' command line.

@@ -1,4 +1,6 @@
 //! Tests of the manual. Code and SQL are taken from the pages themselves.
+//!
+//! Each page has one folder, with its name. `reference` is for the documentation of the attribute.
 
 /// Includes the Rust blocks of a guide page, as written by `build.rs`.
 macro_rules! include_page {
@@ -10,42 +12,28 @@ macro_rules! include_page {
 // The testing page refers to the reader's crate by this name.
 extern crate self as my_service;
 
+mod all_pages;
 mod audit;
+mod batches;
+mod broken_rules;
 mod changing;
-mod compiler;
-mod default_privileges;
-mod deferred;
-mod early_return;
 mod errors;
-mod fixture;
-mod generated;
-#[expect(unused_imports, reason = "`use my_service as _` is exempt only if it names a dependency, not an alias")]
-mod handlers;
+mod guarantees;
+mod harness;
 mod http;
-mod hung_handler;
-mod isolation;
 mod keys;
-mod links;
-mod locks;
-mod markdown;
-mod migrations;
 mod moving;
-mod nested;
-mod numbers;
 mod observability;
-mod offset_keys;
-mod partition_access;
-mod pgbouncer;
+mod operating;
+mod order;
 mod readme;
-mod recipes;
-mod rights;
-mod runbook;
-mod safe_loop;
-mod sagas;
+mod reference;
 mod scale;
-mod senders;
-mod stripe;
+mod services;
 mod tenants;
-mod ties;
+#[expect(unused_imports, reason = "`use my_service as _` is exempt only if it names a dependency, not an alias")]
+mod testing;
+mod transactions;
 mod transports;
 mod tutorial;
+mod upgrading;

@@ -3,7 +3,7 @@
 use idempotent_runtime::{Claim, Outcome};
 
 use super::{PROCESSED, assert_expired, claim, days_ago, run};
-use crate::fixture::{Fixture, recipe};
+use crate::harness::fixture::{Fixture, recipe};
 
 fn with_key(ledger: i64, version: i64) -> Claim {
     claim("ledger.book", (ledger, version))

@@ -7,7 +7,7 @@ use idempotent_runtime::{Claim, Template, deliver, join};
 use sqlx::{Executor as _, PgTransaction};
 
 use super::{COPIES, Recipes, claim, run};
-use crate::fixture::Fixture;
+use crate::harness::fixture::Fixture;
 use crate::moving::imports;
 
 /// Returns a claim of the handler for which the adoption page imports ids.

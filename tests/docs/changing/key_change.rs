@@ -4,7 +4,7 @@ use idempotent_runtime::{Error, Outcome, Template, UnixSeconds, idempotent, purg
 use sqlx::PgTransaction;
 
 use super::{OrderPaid, PROCESSED, assert_expired, claim, days_ago, order_paid, pay_by_new_key, run};
-use crate::fixture::Fixture;
+use crate::harness::fixture::Fixture;
 
 #[tokio::test]
 async fn claiming_both_keys_lets_old_and_new_instances_run_together() {

@@ -13,7 +13,7 @@ use servers::eventually;
 use sqlx::{PgExecutor, PgTransaction};
 
 use super::{COPIES, PROCESSED, claim, run};
-use crate::fixture::Fixture;
+use crate::harness::fixture::Fixture;
 use crate::moving::imports;
 
 // The payments' numbers, in the order of their arrival. The updates 5 and 10 arrive between them.

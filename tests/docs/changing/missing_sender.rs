@@ -4,7 +4,7 @@ use idempotent_runtime::{Claim, Outcome, deliver, join};
 use sqlx::PgTransaction;
 
 use super::Recipes;
-use crate::fixture::{Fixture, recipe};
+use crate::harness::fixture::{Fixture, recipe};
 
 const CONSUMERS: [&str; 2] = ["shop.fulfil", "shop.state"];
 

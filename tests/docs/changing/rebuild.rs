@@ -7,7 +7,7 @@ use idempotent_runtime::{Claim, Error, Ties, UnixSeconds, deliver, idempotent, j
 use sqlx::PgTransaction;
 
 use super::{DAY, PROCESSED, Recipes, claim, days_ago, run};
-use crate::fixture::{Fixture, app_url};
+use crate::harness::fixture::{Fixture, app_url};
 
 #[idempotent(
     consumer = "reports.balances",

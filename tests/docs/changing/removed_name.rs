@@ -4,7 +4,7 @@ use idempotent_runtime::{Claim, Outcome, idempotent, migrate, removed};
 use sqlx::PgTransaction;
 
 use super::{Recipes, claim, run};
-use crate::fixture::{Fixture, recipe};
+use crate::harness::fixture::{Fixture, recipe};
 
 /// Edits the records to those of a release that had the name `old`, and none of `new`.
 ///

@@ -5,7 +5,7 @@ use idempotent_runtime::{Claim, idempotent, replay, replay_batch};
 use sqlx::PgTransaction;
 
 use super::Recipes;
-use crate::fixture::Fixture;
+use crate::harness::fixture::Fixture;
 
 const ACME: i64 = 1;
 const GLOBEX: i64 = 2;

@@ -5,7 +5,7 @@ use sqlx::{Executor, Pool};
 
 use super::overlapping::{assert_runs_once, assert_skipped};
 use super::{Recipes, claim, execute, run};
-use crate::fixture::Fixture;
+use crate::harness::fixture::Fixture;
 
 /// Returns the claim for a version of order 7, without a sender.
 fn event(version: i64) -> Claim {

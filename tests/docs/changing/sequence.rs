@@ -5,7 +5,7 @@ use idempotent_runtime::{Claim, Outcome, Template, Ties, UnixMillis, UnixSeconds
 use sqlx::{Executor as _, PgTransaction};
 
 use super::{PROCESSED, Recipes, claim, run};
-use crate::fixture::{Fixture, recipe};
+use crate::harness::fixture::{Fixture, recipe};
 use crate::moving::imports;
 
 fn second(number: i64) -> UnixSeconds {

@@ -7,7 +7,7 @@ use idempotent_runtime::{Claim, KeyPart, deliver, join};
 use sqlx::{Executor as _, PgTransaction};
 
 use super::{COPIES, DAY, PROCESSED, Recipes, claim, run};
-use crate::fixture::Fixture;
+use crate::harness::fixture::Fixture;
 
 const CENTURY: Duration = Duration::from_secs(36_500 * DAY);
 

@@ -4,7 +4,7 @@ use idempotent_runtime::{Claim, Database, migrate};
 use sqlx::{Executor, MySql, Pool, Postgres, Sqlite};
 
 use super::{Recipes, claim, execute, run};
-use crate::fixture::recipe;
+use crate::harness::fixture::recipe;
 
 const SHARED: &str = "shop.fulfil";
 

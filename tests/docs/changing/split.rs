@@ -5,7 +5,7 @@ use sqlx::{Executor, Pool};
 
 use super::overlapping::{assert_runs_once, assert_skipped};
 use super::{claim, execute, run};
-use crate::fixture::{Fixture, recipe};
+use crate::harness::fixture::{Fixture, recipe};
 
 // The names in the runbook's SQL.
 const OLD: &str = "billing.grant_credit";

@@ -6,7 +6,7 @@ use idempotent_runtime::{Claim, Error, Outcome, Template, deliver, join, replay}
 use sqlx::{AssertSqlSafe, Executor as _, PgTransaction};
 
 use super::{Recipes, assert_expired, days_ago};
-use crate::fixture::{Fixture, recipe};
+use crate::harness::fixture::{Fixture, recipe};
 use crate::moving::imports;
 
 const ORDERS: [i64; 8] = [1, 2, 3, 4, 5, 6, 7, 8];
@@ -228,7 +228,7 @@ async fn the_runbooks_statement_for_one_message_changes_no_row_for_a_second() {
     for (key, order) in [(3, 3), (3, 4), (5, 5), (6, 6)] {
         fulfil_and_invoice(&db, key, order).await;
     }
-    let [move_back, _] = crate::runbook::rerun::statements();
+    let [move_back, _] = crate::operating::runbook::rerun::statements();
     let move_back = move_back
         .replace("number - 1", "3")
         .replace("billing.grant_credit", "shop.fulfil")

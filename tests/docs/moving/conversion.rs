@@ -7,7 +7,7 @@ use idempotent_runtime::{Claim, Outcome, deliver, deliver_batch, replay};
 use serde::{Deserialize, Serialize};
 use sqlx::{FromRow, PgConnection, PgPool};
 
-use crate::fixture::Fixture;
+use crate::harness::fixture::Fixture;
 
 struct Transfer {
     id: String,

@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use idempotent_runtime::{Outcome, idempotent};
 use sqlx::{PgConnection, PgPool, PgTransaction};
 
-use crate::fixture::Fixture;
+use crate::harness::fixture::Fixture;
 
 /// Returns whether the order was pending. Other code creates and cancels orders, so the conversion keeps this check.
 async fn mark_paid(db: &mut PgConnection, order: &str) -> sqlx::Result<bool> {

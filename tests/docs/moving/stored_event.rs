@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use idempotent_runtime::{Outcome, idempotent};
 use sqlx::{Executor as _, PgConnection, PgPool, PgTransaction};
 
-use crate::fixture::Fixture;
+use crate::harness::fixture::Fixture;
 
 /// A payment fails until its account exists.
 const TABLES: &str = "

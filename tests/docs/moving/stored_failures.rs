@@ -8,7 +8,7 @@ use servers::eventually;
 use sqlx::{Executor as _, PgPool, PgTransaction};
 use tokio::time::sleep;
 
-use crate::fixture::Fixture;
+use crate::harness::fixture::Fixture;
 
 const TABLES: &str = "
 CREATE TABLE events (id bigint PRIMARY KEY, status text, copies int);

@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::{README, cargo, package, run, target};
-use crate::markdown::code_blocks;
+use crate::harness::markdown::code_blocks;
 
 #[test]
 fn the_error_is_the_compilers() {

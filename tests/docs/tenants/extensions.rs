@@ -4,7 +4,7 @@ use futures_util::future::{join_all, try_join_all};
 use idempotent_runtime::{Outcome, idempotent, migrate_in};
 use sqlx::{AssertSqlSafe, Executor as _, PgTransaction};
 
-use crate::fixture::{Fixture, code_spans, page, recipe, section};
+use crate::harness::fixture::{Fixture, code_spans, page, recipe, section};
 
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
 const INVALID_SCHEMA_NAME: &str = "3F000";

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use servers::{Server, Service, free_port};
 use tokio::process::Command;
 
-use crate::compiler::rustc;
-use crate::fixture::{page, repository};
-use crate::markdown::fenced_blocks;
+use crate::harness::compiler::rustc;
+use crate::harness::fixture::{page, repository};
+use crate::harness::markdown::fenced_blocks;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Target {

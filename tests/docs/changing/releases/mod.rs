@@ -17,7 +17,7 @@ use tokio::process::Command;
 
 use self::service::{Event, with_pool};
 use super::{days_ago, run};
-use crate::compiler::rustc;
+use crate::harness::compiler::rustc;
 
 const MAIN: &str = r#"
 #[path = SERVICE]

@@ -5,7 +5,7 @@ use idempotent_runtime::Claim;
 use super::super::{Recipes, days_ago};
 use super::service::Event;
 use super::{KEY, OCCURRED_AT, Release, SEQUENCE, Site, events, handler, handler_with_body, removed};
-use crate::fixture::recipe;
+use crate::harness::fixture::recipe;
 
 const BY_TENANT: &str = r#"sender = "{event.tenant}""#;
 

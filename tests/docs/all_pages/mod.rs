@@ -1,0 +1,4 @@
+//! Checks that apply to every page.
+
+mod links;
+mod recipes;

@@ -1,0 +1,68 @@
+//! The upgrade step for an entity whose position was lowered or deleted, and whose claims have been purged.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use idempotent_runtime::{Claim, Error, Outcome, deliver};
+
+use crate::harness::fixture::{Fixture, recipe};
+
+const WEEK: Duration = Duration::from_hours(7 * 24);
+
+/// The producer has sent `c` again as number 4.
+const HISTORY: [(&str, i64); 4] = [("a", 1), ("b", 2), ("c", 3), ("c", 4)];
+
+async fn book(db: &Fixture, key: &str, number: i64) -> sqlx::Result<Outcome<()>> {
+    let claim = Claim::new("ledger.book", key)?.retention(WEEK).sequence(7, number).consecutive_from(1);
+    let insert = sqlx::query("INSERT INTO invoices (order_id) VALUES ($1)").bind(key);
+    deliver(&db.app, &claim, async |tx| insert.execute(&mut **tx).await.map(drop)).await
+}
+
+fn is_gap(result: &sqlx::Result<Outcome<()>>) -> bool {
+    result.as_ref().is_err_and(|error| matches!(Error::find(error), Some(Error::SequenceGap { .. })))
+}
+
+/// Runs `skip` while the queue retries number 4, delivers everything again, and returns the key of each effect.
+async fn effects_after(damage: &str, skip: &str) -> Vec<String> {
+    let db = Fixture::new().await;
+    for (key, number) in HISTORY {
+        book(&db, key, number).await.unwrap();
+    }
+    db.execute(damage).await;
+    db.purge_after_days(8).await;
+    assert_eq!(db.count("processed_messages").await, 0);
+    assert!(is_gap(&book(&db, "d", 5).await));
+
+    let retries = join_all((0..10).map(|_| book(&db, "c", 4)));
+    let (results, ()) = tokio::join!(retries, db.execute(skip));
+    assert!(results.iter().all(|result| result.is_ok() || is_gap(result)), "{results:?}");
+
+    for (key, number) in HISTORY {
+        book(&db, key, number).await.unwrap();
+    }
+    assert_eq!(book(&db, "d", 5).await.unwrap(), Outcome::Processed(()));
+    sqlx::query_scalar("SELECT order_id FROM invoices ORDER BY id").fetch_all(&db.app).await.unwrap()
+}
+
+async fn effects_after_skipping_from_2_to(number: i64) -> Vec<String> {
+    let skip = recipe("operating", "An entity is blocked", 1)
+        .replace("AND number = 4", "AND number = 2")
+        .replace("SET number = 5", &format!("SET number = {number}"));
+    effects_after("UPDATE processed_messages_positions SET number = 2", &skip).await
+}
+
+#[tokio::test]
+async fn skipping_repairs_a_lowered_position() {
+    assert_eq!(effects_after_skipping_from_2_to(4).await, ["a", "b", "c", "d"]);
+}
+
+#[tokio::test]
+async fn skipping_repairs_a_deleted_position() {
+    let skip = recipe("operating", "An entity is blocked", 2).replace("'7', 1,", "'7', 4,");
+    assert_eq!(effects_after("DELETE FROM processed_messages_positions", &skip).await, ["a", "b", "c", "d"]);
+}
+
+#[tokio::test]
+async fn a_resent_message_that_is_not_skipped_runs_again() {
+    assert_eq!(effects_after_skipping_from_2_to(3).await, ["a", "b", "c", "c", "d"]);
+}

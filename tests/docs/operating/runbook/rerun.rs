@@ -1,0 +1,238 @@
+//! The runbook's recipe for running a processed message again, with every kind of claim and of call.
+
+use std::time::{Duration, SystemTime};
+
+use idempotent_runtime::{
+    Claim, Database, Error, Outcome, Ties, UnixSeconds, deliver, deliver_batch, deliver_each, join, replay,
+};
+use sqlx::{AssertSqlSafe, ColumnIndex, Decode, Executor, Pool, Row as _, Transaction, Type};
+
+use super::OLD as CONSUMER;
+use crate::harness::fixture::recipe;
+
+/// The statements of steps 1 and 2.
+pub(crate) fn statements() -> [String; 2] {
+    let move_back = recipe("operating", "A processed message has to run again", 0);
+    let delete_claim = recipe("operating", "A processed message has to run again", 1);
+    [move_back, delete_claim]
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Kind {
+    Key,
+    Sequence,
+    KeyAndSequence,
+    TiedTimestamps,
+    /// Every message has the same number, with `ties = "run"`.
+    OneNumber,
+    Consecutive,
+    KeyAndConsecutive,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Call {
+    Single,
+    Replay,
+    Join,
+    Batch,
+    Each,
+}
+
+/// One account's messages. Each inserts a payment with the message's number.
+struct Case<'a, DB: Database> {
+    pool: &'a Pool<DB>,
+    kind: Kind,
+    call: Call,
+    /// Also the sender. The cases share their keys and their entity.
+    account: usize,
+}
+
+impl<DB> Case<'_, DB>
+where
+    DB: Database,
+    for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
+    for<'r> i64: Decode<'r, DB> + Type<DB>,
+    usize: ColumnIndex<DB::Row>,
+{
+    fn claim(&self, number: i64) -> Claim {
+        let keyed = Claim::new(CONSUMER, format!("evt_{number}")).unwrap();
+        let keyed = if matches!(self.call, Call::Each) { keyed } else { keyed.fingerprint(number) };
+        let keyless = Claim::in_sequence(CONSUMER, "order-7", number).unwrap();
+        let claim = match self.kind {
+            Kind::Key => keyed,
+            Kind::Sequence => keyless,
+            Kind::KeyAndSequence => keyed.sequence("order-7", number),
+            Kind::TiedTimestamps => keyed.sequence("order-7", UnixSeconds(number)).ties(Ties::Run),
+            Kind::OneNumber => keyed.sequence("order-7", 5).ties(Ties::Run),
+            Kind::Consecutive => keyless.consecutive_from(1),
+            Kind::KeyAndConsecutive => keyed.sequence("order-7", number).consecutive_from(1),
+        };
+        claim.sender(self.account)
+    }
+
+    fn stored_number(&self, number: i64) -> i64 {
+        if self.kind == Kind::TiedTimestamps { number * 1_000_000 } else { number }
+    }
+
+    /// Delivers the messages, and returns the numbers of those that were processed.
+    async fn send(&self, numbers: &[i64]) -> Vec<i64> {
+        let pay = async |tx: &mut Transaction<'_, DB>, number: i64| {
+            let insert = format!("INSERT INTO payments (account, cents) VALUES ({}, {number})", self.account);
+            (&mut **tx).execute(AssertSqlSafe(insert)).await.map(drop)
+        };
+        let messages: Vec<_> = numbers.iter().map(|&number| (self.claim(number), number)).collect();
+        let mut outcomes = Vec::new();
+        match self.call {
+            Call::Single => {
+                for (claim, number) in messages {
+                    outcomes.push(deliver(self.pool, &claim, async |tx| pay(tx, number).await).await.unwrap());
+                }
+            }
+            Call::Replay => {
+                for (claim, number) in messages {
+                    outcomes.push(replay(self.pool, &claim, async |tx| pay(tx, number).await).await.unwrap());
+                }
+            }
+            Call::Join => {
+                let mut tx = self.pool.begin().await.unwrap();
+                for (claim, number) in messages {
+                    outcomes.push(join(&mut tx, &claim, async |tx| pay(tx, number).await).await.unwrap());
+                }
+                tx.commit().await.unwrap();
+            }
+            Call::Batch => {
+                let claims = messages.into_iter().map(|(claim, _)| Ok(claim));
+                let results = deliver_batch(self.pool, claims, async |tx, index| pay(tx, numbers[index]).await).await;
+                outcomes.extend(results.unwrap());
+            }
+            Call::Each => {
+                let batch = deliver_each(self.pool, messages, async |tx, new| {
+                    for number in new {
+                        pay(tx, number).await?;
+                    }
+                    Ok::<_, sqlx::Error>(())
+                });
+                outcomes = batch.await.unwrap().outcomes;
+            }
+        }
+        numbers.iter().zip(outcomes).filter(|(_, outcome)| outcome.is_processed()).map(|(&number, _)| number).collect()
+    }
+
+    /// Takes the page's steps for the messages from `oldest` to `newest`. Returns `false` if it had to roll back.
+    async fn rerun(&self, oldest: i64, newest: i64) -> bool {
+        let [move_back, delete_claim] = statements().map(|sql| sql.replace("stripe", &self.account.to_string()));
+        let mut tx = self.pool.begin().await.unwrap();
+        let mut run = async |sql: String| (&mut *tx).fetch_all(AssertSqlSafe(sql)).await.unwrap();
+
+        if self.kind != Kind::Key {
+            let mut move_back = move_back.replace("= 5", &format!("= {}", self.stored_number(newest)));
+            if oldest != newest {
+                move_back = move_back.replace("number - 1", &(self.stored_number(oldest) - 1).to_string());
+            }
+            let position = format!("SELECT number FROM processed_messages_positions WHERE sender = '{}'", self.account);
+            let before: i64 = run(position.clone()).await[0].get(0);
+            run(move_back).await;
+            if run(position).await[0].get::<i64, _>(0) == before {
+                tx.rollback().await.unwrap();
+                return false;
+            }
+        }
+        for number in oldest..=newest {
+            run(delete_claim.replace("evt_123", &format!("evt_{number}"))).await;
+            run(format!("DELETE FROM payments WHERE account = {} AND cents = {number}", self.account)).await;
+        }
+        tx.commit().await.unwrap();
+        true
+    }
+
+    async fn check(&self) {
+        let case = format!("{:?} {:?}", self.kind, self.call);
+
+        // The entity's first message, whose first redelivery fails.
+        assert_eq!(self.send(&[1]).await, [1], "{case}");
+        assert!(self.rerun(1, 1).await, "{case}");
+        let failed = deliver(self.pool, &self.claim(1), async |_| Err::<(), _>(sqlx::Error::RowNotFound)).await;
+        assert!(matches!(failed, Err(sqlx::Error::RowNotFound)), "{case}");
+        assert_eq!(self.send(&[1, 2, 3]).await, [1, 2, 3], "{case}");
+
+        // Its latest message.
+        assert!(self.rerun(3, 3).await, "{case}");
+        assert_eq!(self.send(&[2, 3, 3]).await, [3], "{case}");
+
+        // An older one runs again only together with the later ones.
+        if self.kind != Kind::Key {
+            assert!(!self.rerun(2, 2).await, "{case}");
+        }
+        assert!(self.rerun(2, 3).await, "{case}");
+        assert_eq!(self.send(&[1, 2, 3, 4]).await, [2, 3, 4], "{case}");
+
+        let payments = format!("SELECT cents FROM payments WHERE account = {} ORDER BY cents", self.account);
+        let payments = self.pool.fetch_all(AssertSqlSafe(payments)).await.unwrap();
+        assert_eq!(payments.iter().map(|row| row.get(0)).collect::<Vec<i64>>(), [1, 2, 3, 4], "{case}");
+    }
+}
+
+/// Why the page offers no check for `ties = "run"`. A position has the token of the first claim of the delivery that moved
+/// it, so after a delivery of two tied messages, it points at the one that ran first.
+async fn check_tokens_of_tied_messages<DB>(pool: &Pool<DB>)
+where
+    DB: Database,
+    for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
+    for<'r> i64: Decode<'r, DB> + Type<DB>,
+    usize: ColumnIndex<DB::Row>,
+{
+    for (account, call, matching) in
+        [(101, Call::Single, 2), (102, Call::Join, 2), (103, Call::Batch, 1), (104, Call::Each, 1)]
+    {
+        let case = Case { pool, kind: Kind::OneNumber, call, account };
+        assert_eq!(case.send(&[1, 2]).await, [1, 2], "{call:?}");
+        let same_token = format!(
+            "SELECT 1 FROM processed_messages AS c JOIN processed_messages_positions AS p ON p.token = c.token
+             WHERE c.sender = '{account}' AND c.key = 'evt_{matching}'"
+        );
+        assert_eq!(pool.fetch_all(AssertSqlSafe(same_token)).await.unwrap().len(), 1, "{call:?}");
+    }
+}
+
+pub(super) async fn check<DB>(pool: &Pool<DB>)
+where
+    DB: Database,
+    for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
+    for<'r> i64: Decode<'r, DB> + Type<DB>,
+    usize: ColumnIndex<DB::Row>,
+{
+    use Kind::{Consecutive, Key, KeyAndConsecutive, KeyAndSequence, Sequence, TiedTimestamps};
+
+    let mut account = 0;
+    for kind in [Key, Sequence, KeyAndSequence, TiedTimestamps, Consecutive, KeyAndConsecutive] {
+        for call in [Call::Single, Call::Replay, Call::Join, Call::Batch, Call::Each] {
+            // `replay` requires a key.
+            if !matches!((kind, call), (Sequence | Consecutive, Call::Replay)) {
+                account += 1;
+                Case { pool, kind, call, account }.check().await;
+            }
+        }
+    }
+
+    check_tokens_of_tied_messages(pool).await;
+
+    // What the page warns of: a redelivery without step 1, and one of a message that is too old.
+    let [move_back, delete_claim] = statements().map(|sql| sql.replace("stripe", "shop"));
+    let send = async |claim: &Claim| deliver(pool, claim, async |_| Ok::<_, sqlx::Error>(())).await;
+    let claim = Claim::new(CONSUMER, "evt_123").unwrap().sender("shop").sequence("order-7", 5);
+    send(&claim).await.unwrap();
+    pool.execute(AssertSqlSafe(delete_claim)).await.unwrap();
+    assert_eq!(send(&claim).await.unwrap(), Outcome::Stale);
+
+    pool.execute(AssertSqlSafe(move_back)).await.unwrap();
+    let error = send(
+        &claim
+            .clone()
+            .retention(Duration::from_hours(7 * 24))
+            .occurred_at(SystemTime::now() - Duration::from_hours(8 * 24)),
+    )
+    .await
+    .unwrap_err();
+    assert!(matches!(Error::find(&error), Some(Error::Expired { .. })), "{error}");
+    assert_eq!(send(&claim).await.unwrap(), Outcome::Processed(()));
+}

@@ -1,0 +1,36 @@
+//! The page on testing, whose code blocks are tests themselves.
+
+use idempotent_runtime::Outcome;
+
+include_page!("testing");
+
+#[idempotent(sequence(entity = "{order}", number = "version"))]
+async fn revise(_tx: &mut SqliteTransaction<'_>, order: &str, version: i64) -> sqlx::Result<()> {
+    Ok(())
+}
+
+#[sqlx::test]
+async fn an_order_is_not_shipped_again_after_a_purge(pool: SqlitePool) -> sqlx::Result<()> {
+    create_tables(&pool).await?;
+    ship(&pool, "order-1").await?;
+    sqlx::query("UPDATE processed_messages SET expires_at = datetime(expires_at, '-10 days')").execute(&pool).await?;
+    idempotent_runtime::purge(&pool).await?;
+    assert_eq!(ship(&pool, "order-1").await?, Outcome::Duplicate);
+    Ok(())
+}
+
+#[sqlx::test]
+async fn tests_that_share_a_database_must_empty_the_librarys_tables_too(pool: SqlitePool) -> sqlx::Result<()> {
+    const RAN: Outcome<()> = Outcome::Processed(());
+    create_tables(&pool).await?;
+    for (cleanup, expected) in [
+        ("DELETE FROM parcels", [RAN, RAN]),
+        ("DELETE FROM parcels", [Outcome::Duplicate, Outcome::Stale]),
+        ("DELETE FROM processed_messages", [RAN, Outcome::Stale]),
+        ("DELETE FROM processed_messages; DELETE FROM processed_messages_positions", [RAN, RAN]),
+    ] {
+        sqlx::raw_sql(cleanup).execute(&pool).await?;
+        assert_eq!([ship(&pool, "order-1").await?, revise(&pool, "order-1", 1).await?], expected, "{cleanup}");
+    }
+    Ok(())
+}

@@ -227,7 +227,7 @@ async fn after_a_conflict_at_any_request_and_a_drop_at_any_poll_the_commit_does_
     }
 }
 
-/// `KILL QUERY` does that.
+/// `KILL QUERY` interrupts a request. If that is the rollback, the library closes the session, which must not commit on Galera.
 #[tokio::test]
 async fn an_interrupted_request_leaves_the_transaction_as_it_was_or_reports_its_loss() {
     let (world, proxy, pool) = behind_proxy().await;
@@ -245,6 +245,8 @@ async fn an_interrupted_request_leaves_the_transaction_as_it_was_or_reports_its_
                 assert_eq!(take_effects(&world).await, ["caller"], "{context}");
             } else {
                 assert_lost(&error, LossCause::Outage, &context);
+                drop(tx);
+                assert!(take_effects(&world).await.is_empty(), "{context}");
             }
         }
     }

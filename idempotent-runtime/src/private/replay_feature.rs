@@ -1,7 +1,7 @@
 //! Reports a handler that uses `replay` without the feature. Only this crate knows which of its features are enabled.
 
 #[cfg(not(feature = "replay"))]
-use crate::{api::call::Call, claim::Claim};
+use crate::{claim::Claim, flow::call::Call};
 
 /// Does nothing, because the feature is enabled.
 #[cfg(feature = "replay")]

@@ -122,6 +122,16 @@ enum Borrowing<'a> {
     Unknown(&'a str),
 }
 
+/// It implements `Error` only if `T: 'static`.
+#[derive(Debug, thiserror::Error)]
+enum Wrapping<T> {
+    #[error("the database failed")]
+    Database(#[from] sqlx::Error),
+    #[error("the gateway failed")]
+    #[expect(dead_code, reason = "only its type matters")]
+    Gateway(#[source] T),
+}
+
 /// It is no `Error`, but dereferences to one.
 #[derive(Debug)]
 struct Report(anyhow::Error);
@@ -170,6 +180,8 @@ handlers! {
     one_borrowing, "all_borrowing", ['a] -> Result<(), Borrowing<'a>>;
     one_borrowing_box, "all_borrowing_box", ['a] -> Result<(), Boxed<'a>>;
     one_generic, "all_generic", [E: StdError + From<sqlx::Error>] -> Result<(), E>;
+    one_wrapping, "all_wrapping", [] -> Result<(), Wrapping<io::Error>>;
+    one_wrapping_any, "all_wrapping_any", [T: StdError] -> Result<(), Wrapping<T>>;
     one_unbounded, "all_unbounded", [E: From<sqlx::Error>] -> Result<(), E>;
 }
 
@@ -194,6 +206,7 @@ async fn an_error_behind_a_pointer() {
 #[tokio::test]
 async fn an_applications_own_error() {
     check(all_with_source).await;
+    check(all_wrapping).await;
 
     // `transparent` hides that the value was at fault, from a single delivery too.
     let single = one_transparent(&migrated_pool().await, (1, EndsEarly)).await.unwrap_err();
@@ -292,6 +305,8 @@ async fn an_error_from_another_service() {
 async fn without_a_bound_only_the_errors_that_the_library_sees_count() {
     let pool = migrated_pool().await;
     assert_error(LASTING, "generic", async || all_unbounded::<sqlx::Error>(&pool, &messages(&[EndsEarly])).await).await;
+    let wrapping = async || all_wrapping_any::<io::Error>(&pool, &messages(&[EndsEarly])).await;
+    assert_error(LASTING, "a generic source", wrapping).await;
 
     let claims = |error: fn() -> sqlx::Error| [Claim::new("batch-transient.plain", 1), Err(error())];
     let handler = async |tx: &mut SqliteTransaction<'_>, _| fail(tx, EndsEarly).await;

@@ -1,4 +1,4 @@
-//! The steps of a delivery. `api::process` runs them in order.
+//! The steps of a delivery. `flow::process` runs them in order.
 //!
 //! | module | job |
 //! |---|---|

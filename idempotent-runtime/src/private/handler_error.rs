@@ -6,10 +6,21 @@ use std::ops::Deref;
 use super::probe::{Direct, Probe};
 use crate::classify::transient::{is_transient, is_transient_by_source};
 
+impl<'e, E: Unpin> Probe<&'e E, Direct> {
+    /// Returns the error, unless it holds a value whose type is a generic parameter.
+    ///
+    /// `AppError<T>` may implement `Error` only if `T: 'static`, as it does if `T` is a source, and then the next probes would not
+    /// compile. `Unpin` shows the difference, because nearly every type is known to have it, and a parameter is not.
+    #[must_use]
+    pub fn unless_generic(self) -> &'e E {
+        self.0
+    }
+}
+
 impl<'e, E: Deref<Target: StdError>> Probe<&'e E, Direct> {
     /// Returns the error inside a box, an `anyhow::Error` or the like.
     #[must_use]
-    pub fn inner_error(self) -> &'e E::Target {
+    pub fn dereferenced_error(self) -> &'e E::Target {
         self.0
     }
 }

@@ -28,8 +28,9 @@ const MAX_DEBUG_ERRORS: usize = 3;
 /// source, so [`Error::find`] and [`is_transient`](crate::is_transient) recognise it.
 ///
 /// Unless it is a dead letter, the error is also transient if a message's error is. An error that the handler returns counts
-/// only in a function that `batch(…)` generates, and only if its type is known there to implement `Error`, or to dereference
-/// to one, as `anyhow::Error` does. Otherwise, as with [`deliver_batch`](crate::deliver_batch), read each result.
+/// only in a function that `batch(…)` generates, and only if it implements `Error`, or is a box or an `anyhow::Error`. It may
+/// not count if its type is generic, as `AppError<T>` is. Otherwise, as with [`deliver_batch`](crate::deliver_batch), read each
+/// result.
 pub struct BatchError<T, E>(pub(super) Failed<T, E>);
 
 pub(super) enum Failed<T, E> {

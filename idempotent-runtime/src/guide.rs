@@ -65,23 +65,21 @@ macro_rules! pages {
 }
 
 pages! {
+    adopting,
     batches,
-    broken_rules,
     changing,
+    deploying,
     errors,
     guarantees,
     http,
     keys,
-    moving,
     observability,
-    operating,
-    order,
-    scale,
+    ordering,
+    runbook,
     services,
     tenants,
     testing,
     transactions,
     transports,
     tutorial,
-    upgrading,
 }

@@ -23,28 +23,26 @@
 //! | [Transports](transports) | RabbitMQ, NATS, Kafka, SQS and change data capture |
 //! | [Transactions](transactions) | Joining your own transaction, isolation, timeouts |
 //! | [Batches](batches) | Many messages in one transaction |
-//! | [Ordering](order) | Messages that arrive out of order, stream offsets |
+//! | [Ordering](ordering) | Messages that arrive out of order, stream offsets |
 //! | [Tenants](tenants) | Row-level security, roles, a schema for each tenant |
 //!
-//! # Operations
+//! # In production
 //!
 //! These are for a service that is in production, or about to be.
 //!
 //! | page | covers |
 //! |---|---|
-//! | [Changing a deployed handler](changing) | Which edits are safe, and what to do about the others |
+//! | [Adopting](adopting) | Moving an existing service and its history to this library |
+//! | [Deploying](deploying) | The tables, database accounts, connection poolers, sizing and backups |
 //! | [Observability](observability) | Logs, traces and metrics |
-//! | [Operating](operating) | Database accounts, connection poolers, the runbook |
-//! | [Broken rules](broken_rules) | What may have committed after a handler ended its transaction |
-//! | [Scaling](scale) | Sizing, partitions, replicas and backups |
-//! | [Adopting](moving) | Moving an existing service to this library |
-//! | [Migrations](upgrading) | Creating the tables, with `migrate` or your own migrations |
+//! | [Changing a deployed handler](changing) | Which edits are safe, and what to do about the others |
+//! | [Runbook](runbook) | What to do about each symptom, and how to settle or rerun a message |
 #![allow(clippy::doc_markdown, reason = "product names are not identifiers")]
 
 /// Declares a module for each Markdown page.
 ///
 /// A page links to another with a definition such as `[keys]: keys.md`, and to a section with one such as
-/// `[operating#runbook]: operating.md#runbook`. The first definition of a label wins, so `links.txt` redirects these
+/// `[runbook#dead-letters]: runbook.md#dead-letters`. The first definition of a label wins, so `links.txt` redirects these
 /// links to modules in rustdoc.
 ///
 /// A page links to an API item by its path from the crate's root, without a definition. `links.txt` defines the names

@@ -12,23 +12,22 @@ macro_rules! include_page {
 // The testing page refers to the reader's crate by this name.
 extern crate self as my_service;
 
+mod adopting;
 mod all_pages;
 mod audit;
 mod batches;
-mod broken_rules;
 mod changing;
+mod deploying;
 mod errors;
 mod guarantees;
 mod harness;
 mod http;
 mod keys;
-mod moving;
 mod observability;
 mod operating;
-mod order;
+mod ordering;
 mod readme;
 mod reference;
-mod scale;
 mod services;
 mod tenants;
 #[expect(unused_imports, reason = "`use my_service as _` is exempt only if it names a dependency, not an alias")]
@@ -36,4 +35,3 @@ mod testing;
 mod transactions;
 mod transports;
 mod tutorial;
-mod upgrading;

@@ -156,7 +156,7 @@ fn sections_link_to_the_steps_that_their_readers_need() {
         (&changing, "Edits", "#split-or-merge-handlers"),
         (&page("keys"), "Name the consumer", "#split-or-merge-handlers"),
         (&changing, "Split or merge handlers", "#take-payments-out-of-a-sequence"),
-        (&page("order"), "Ordered and unordered events", "#take-payments-out-of-a-sequence"),
+        (&page("ordering"), "Ordered and unordered events", "#take-payments-out-of-a-sequence"),
         (&changing, "Correct a wrong key", "#an-entity-is-blocked"),
         (&changing, "Change a key or a sender", "#correct-a-wrong-key"),
         (&changing, "Change a key or a sender", "#add-a-second-tenant"),

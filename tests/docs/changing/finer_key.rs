@@ -7,8 +7,8 @@ use idempotent_runtime::{Claim, Template, deliver, join};
 use sqlx::{Executor as _, PgTransaction};
 
 use super::{COPIES, Recipes, claim, run};
+use crate::adopting::imports;
 use crate::harness::fixture::Fixture;
-use crate::moving::imports;
 
 /// Returns a claim of the handler for which the adoption page imports ids.
 fn handler(id: &str) -> Claim {

@@ -13,8 +13,8 @@ use servers::eventually;
 use sqlx::{PgExecutor, PgTransaction};
 
 use super::{COPIES, PROCESSED, claim, run};
+use crate::adopting::imports;
 use crate::harness::fixture::Fixture;
-use crate::moving::imports;
 
 // The payments' numbers, in the order of their arrival. The updates 5 and 10 arrive between them.
 const BOOKED: i64 = 1;

@@ -7,8 +7,8 @@ use idempotent_runtime::{Claim, Template, Ties, deliver, join, migrate_in};
 use sqlx::{Executor as _, PgPool, PgTransaction};
 
 use super::{COPIES, DAY, Recipes, claim, days_ago, run};
+use crate::adopting::imports;
 use crate::harness::fixture::{Fixture, recipe};
-use crate::moving::imports;
 
 const PAY: &str = "INSERT INTO payments (cents) VALUES (1)";
 

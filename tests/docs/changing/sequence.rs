@@ -5,8 +5,8 @@ use idempotent_runtime::{Claim, Outcome, Template, Ties, UnixMillis, UnixSeconds
 use sqlx::{Executor as _, PgTransaction};
 
 use super::{PROCESSED, Recipes, claim, run};
+use crate::adopting::imports;
 use crate::harness::fixture::{Fixture, recipe};
-use crate::moving::imports;
 
 fn second(number: i64) -> UnixSeconds {
     UnixSeconds(1_800_000_000 + number)

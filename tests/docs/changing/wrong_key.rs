@@ -6,8 +6,8 @@ use idempotent_runtime::{Claim, Error, Outcome, Template, deliver, join, replay}
 use sqlx::{AssertSqlSafe, Executor as _, PgTransaction};
 
 use super::{Recipes, assert_expired, days_ago};
+use crate::adopting::imports;
 use crate::harness::fixture::{Fixture, recipe};
-use crate::moving::imports;
 
 const ORDERS: [i64; 8] = [1, 2, 3, 4, 5, 6, 7, 8];
 

@@ -1,5 +1,6 @@
 //! The recipes of the errors page.
 
+mod early_end;
 mod own_retry_rules;
 
 use crate::harness::fixture::Fixture;

@@ -54,7 +54,7 @@ pub(crate) fn recipe(name: &str, heading: &str, index: usize) -> String {
 
 /// The runbook's grants for the account `app`.
 pub(crate) fn grants() -> String {
-    recipe("operating", "Accounts", 0)
+    recipe("deploying", "Accounts", 0)
 }
 
 /// Replaces the account in `url` with `app`, which has the same password.

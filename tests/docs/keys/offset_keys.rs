@@ -11,7 +11,7 @@ use crate::harness::fixture::{Fixture, code_spans, page, recipe, section};
 const TOPICS: [&str; 3] = ["eu_orders", "eu-orders", "eu_orders2"];
 
 fn key_of_the_second_handler() -> String {
-    let page = page("order");
+    let page = page("ordering");
     let key = code_spans(section(&page, "A record that fails")).find_map(|code| code.strip_prefix("key = "));
     key.unwrap().trim_matches('"').to_owned()
 }
@@ -44,7 +44,7 @@ async fn the_same_offset_of_two_topics_takes_effect_in_each() {
 
 #[tokio::test]
 async fn the_steps_for_a_recreated_topic_skip_nothing_and_leave_other_topics_alone() {
-    let reset = recipe("order", "A recreated topic", 0);
+    let reset = recipe("ordering", "A recreated topic", 0);
     let key = key_of_the_second_handler();
     let db = Fixture::new().await;
     for topic in TOPICS {

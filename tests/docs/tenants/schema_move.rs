@@ -9,10 +9,10 @@ use sqlx::migrate::MigrateError;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{AssertSqlSafe, PgPool};
 
+use crate::deploying::migrator;
+use crate::deploying::partitions::PARTITION;
+use crate::deploying::search_path::{WALLETS, credit};
 use crate::harness::fixture::{grants, password, recipe, url_as};
-use crate::scale::PARTITION;
-use crate::upgrading::migrator;
-use crate::upgrading::search_path::{WALLETS, credit};
 
 const NEW_PATH: &str = "billing,public";
 const PUBLISH: &str = "ALTER PUBLICATION service ADD TABLE processed_messages, processed_messages_positions";
@@ -74,7 +74,7 @@ impl Service {
     }
 
     fn publish_partition_and_revoke(&self) {
-        for script in [PUBLISH, PARTITION, &recipe("operating", "Accounts", 1)] {
+        for script in [PUBLISH, PARTITION, &recipe("deploying", "Accounts", 1)] {
             self.run("dba", script);
         }
     }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use idempotent_runtime::{Claim, Error, Outcome, deliver, migrate, migrate_in, position_of, purge, replay};
 use sqlx::{AssertSqlSafe, Executor as _, PgPool, Row as _};
 
+use crate::deploying::migrator;
 use crate::harness::fixture::{Fixture, grants, recipe};
-use crate::upgrading::migrator;
 
 const PROCESSED: Outcome<()> = Outcome::Processed(());
 

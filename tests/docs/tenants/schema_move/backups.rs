@@ -4,8 +4,8 @@ use idempotent_runtime::Outcome;
 use servers::{Server, log, pg_dump, psql};
 
 use super::{NEW_PATH, Service, send, server_with_accounts};
+use crate::deploying::partitions::pages_pattern;
 use crate::harness::fixture::{recipe, url_as};
-use crate::scale::pages_pattern;
 
 const GRANT_TO_BACKUP: &str =
     "GRANT USAGE ON SCHEMA billing TO backup; GRANT SELECT ON ALL TABLES IN SCHEMA billing TO backup";
@@ -135,7 +135,7 @@ async fn a_restore_leaves_the_old_tables_open_until_the_revoke_has_run_in_both_s
         copy.count(&format!("{tables} AND has_table_privilege('anon', {table}, 'SELECT, DELETE')")).await
     };
     let revoke_in = |schema: &str| {
-        copy.run("dba", &format!("SET search_path = {schema};\n{}", recipe("operating", "Accounts", 1)));
+        copy.run("dba", &format!("SET search_path = {schema};\n{}", recipe("deploying", "Accounts", 1)));
     };
     let read_values = || psql(&url_as("anon", copy.database.url()), "SELECT value FROM public.processed_messages");
 

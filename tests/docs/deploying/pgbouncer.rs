@@ -67,7 +67,7 @@ async fn in_session_mode_every_query_executes_its_own_statement() {
 
 #[tokio::test]
 async fn a_path_that_is_set_for_the_login_applies_behind_the_pooler() {
-    let page = page("upgrading");
+    let page = page("deploying");
     let recipe = page.split('`').find(|code| code.starts_with("ALTER ROLE")).unwrap();
     let db = Fixture::new().await;
     db.execute("CREATE SCHEMA billing").await;

@@ -40,7 +40,7 @@ async fn credit(db: &mut PgConnection, account: i64, cents: i64) -> sqlx::Result
 mod before {
     use super::{Service, Transfer, Worker, credit, debit};
 
-    include_page!("moving.0");
+    include_page!("adopting.0");
 
     pub(super) async fn send(service: &Service, transfer: &Transfer) -> sqlx::Result<&'static str> {
         on_transfer(&service.db.app, &service.worker, transfer).await
@@ -50,7 +50,7 @@ mod before {
 mod after {
     use super::{Service, Transfer, Worker, claim, credit, debit, deliver};
 
-    include_page!("moving.1");
+    include_page!("adopting.1");
 
     pub(super) async fn send(service: &Service, transfer: &Transfer) -> sqlx::Result<&'static str> {
         on_transfer(&service.db.app, &service.worker, transfer).await

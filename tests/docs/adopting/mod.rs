@@ -13,16 +13,16 @@ use sqlx::pool::PoolOptions;
 use crate::harness::fixture::{Fixture, recipe};
 
 // The first two blocks are versions of one handler, which `conversion` compares.
-include_page!("moving.2");
-include_page!("moving.3");
-include_page!("moving.5");
+include_page!("adopting.2");
+include_page!("adopting.3");
+include_page!("adopting.5");
 
 const MARK_PAID: &str = "INSERT INTO orders (id, status) VALUES ($1, 'paid') ON CONFLICT DO NOTHING";
 const INSERT_INVOICE: &str = "INSERT INTO invoices (order_id) VALUES ($1)";
 
 /// A module of its own shows that the listing has all its imports.
 mod ids {
-    include_page!("moving.4");
+    include_page!("adopting.4");
 
     pub(super) async fn import(pool: &PgPool) -> sqlx::Result<Vec<String>> {
         import_ids(pool).await
@@ -36,7 +36,7 @@ mod before {
         pool: PgPool,
     }
 
-    include_page!("moving.before");
+    include_page!("adopting.before");
 
     #[tokio::test]
     async fn the_check_finds_helpers_that_still_use_the_pool() {
@@ -74,7 +74,7 @@ mod after {
 
     struct Orders;
 
-    include_page!("moving.after");
+    include_page!("adopting.after");
 
     async fn invoice_twice(db: &mut PgConnection, id: &str) -> sqlx::Result<()> {
         sqlx::query(INSERT_INVOICE).bind(id).execute(&mut *db).await?;
@@ -153,7 +153,7 @@ fn awkward_keys() -> Vec<String> {
 }
 
 async fn old_service() -> Fixture {
-    let table = recipe("moving", "Saved responses", 0);
+    let table = recipe("adopting", "Saved responses", 0);
     let db = Fixture::new().await;
     db.execute(&table).await;
     db.execute("GRANT SELECT, INSERT, UPDATE ON idempotency TO app").await;

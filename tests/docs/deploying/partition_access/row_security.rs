@@ -3,7 +3,7 @@
 use servers::psql;
 
 use super::{OPEN_BY_DEFAULT, RUNNERS, SUPERUSER, Site};
-use crate::scale::{PARTITION, texts};
+use crate::deploying::partitions::{PARTITION, texts};
 
 const FORCED: &str = "
     ALTER TABLE processed_messages ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;

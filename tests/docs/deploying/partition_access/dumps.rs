@@ -5,7 +5,7 @@ use std::rc::Rc;
 use servers::pg_dump;
 
 use super::{OPEN_BY_DEFAULT, Site};
-use crate::scale::pages_pattern;
+use crate::deploying::partitions::pages_pattern;
 
 /// Returns a dump of the payments and of the tables that match `pattern`, or the errors of `pg_dump`.
 fn dump(site: &Site, account: &str, pattern: &str) -> Result<String, String> {

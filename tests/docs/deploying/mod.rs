@@ -1,5 +1,9 @@
-//! The advice on the library's tables leaves the service's own tables, queries and migrations working.
+//! The page on deploying: the tables, accounts, poolers and partitions.
 
+mod default_privileges;
+mod partition_access;
+pub(crate) mod partitions;
+mod pgbouncer;
 mod same_name;
 pub(crate) mod search_path;
 

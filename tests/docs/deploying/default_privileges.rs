@@ -56,7 +56,7 @@ async fn the_revoke_closes_both_tables_and_the_service_still_works() {
         }
     }
 
-    db.execute(&recipe("operating", "Accounts", 1)).await;
+    db.execute(&recipe("deploying", "Accounts", 1)).await;
 
     // A later start gives no rights back.
     migrate(&db.owner).await.unwrap();

@@ -1,6 +1,4 @@
-//! The partition script, which the scaling page describes.
-
-mod partition_access;
+//! The partition script, which the page on deploying describes.
 
 use idempotent_runtime::{Claim, Outcome, join, migrate, purge, replay};
 use servers::{Server, Subscription, eventually, psql};
@@ -12,7 +10,7 @@ pub(crate) const PARTITION: &str = include_str!("../../../docs/partition.sql");
 
 /// Returns the page's pattern for `pg_dump -t`.
 pub(crate) fn pages_pattern() -> String {
-    let page = page("scale");
+    let page = page("deploying");
     let pattern = code_spans(section(&page, "Partitions")).find_map(|code| code.strip_prefix("-t "));
     pattern.unwrap().trim_matches('\'').to_owned()
 }

@@ -11,8 +11,8 @@ use idempotent_runtime::{Claim, Outcome, deliver, migrate};
 use servers::{Database, Server, psql};
 use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 
+use crate::deploying::partitions::PARTITION;
 use crate::harness::fixture::{grants, password, recipe, url_as};
-use crate::scale::PARTITION;
 
 const CLAIMS: u64 = 200;
 const SUPERUSER: &str = "postgres";
@@ -69,7 +69,7 @@ impl Site {
     }
 
     fn revoke(&self) {
-        self.run("owner", &recipe("operating", "Accounts", 1));
+        self.run("owner", &recipe("deploying", "Accounts", 1));
     }
 
     /// Counts the rows of a `FROM` clause that an account sees.

@@ -6,7 +6,7 @@ mod ties;
 
 use crate::harness::fixture::{Fixture, recipe};
 
-include_page!("order");
+include_page!("ordering");
 
 enum Event {
     OrderChanged(Order),
@@ -89,7 +89,7 @@ async fn a_restart_after_a_purge_does_not_rerun_copies_of_events() {
 
 #[tokio::test]
 async fn an_existing_consumer_resumes_at_its_committed_offsets() {
-    let adopt = recipe("order", "An existing consumer", 0);
+    let adopt = recipe("ordering", "An existing consumer", 0);
     let db = Fixture::new().await;
     // The old consumer had applied some, none and all of a partition's 110 records.
     for (partition, committed) in [(0, 100), (1, 0), (2, 110)] {

@@ -1,5 +1,20 @@
 -- Replaces PostgreSQL's `processed_messages` with a table that has 16 hash partitions. It blocks deliveries while it runs.
--- Read "Partitions" in idempotent-runtime/src/guide/scale.md first.
+-- A delivery then touches one partition, and a purge visits all of them.
+--
+-- It needs PostgreSQL 13 or later. Run it once, after `migrate`, as the owner of the table and of any publications that contain it.
+-- The copy and its indexes are one statement, so any `statement_timeout` must allow for all of that. If it fails, nothing is changed.
+--
+-- It keeps every claim, and the table's owner, grants, row-level security, policies and publications. Nobody gains access to the table
+-- or to a partition: if the script cannot carry a protection over, it stops. If you have added triggers, indexes or a replica
+-- identity, create them again afterwards.
+--
+-- `pg_dump` reads the partitions directly, so its account needs SELECT on each. Any `-t` must match them too, or the dump has no
+-- claims. Name the schema in the pattern, as in `-t 'public.processed_messages*'`, because otherwise it matches only in the search path.
+--
+-- Existing logical subscribers need no change, because the script turns on `publish_via_partition_root` in the table's publications.
+-- That setting affects every partitioned table in a publication, so if there is another one, the script stops. A publication that gets
+-- the table later must already have the setting, or subscribing to it fails.
+
 -- At a stricter level, the copy could miss a claim that commits while this waits for the table.
 BEGIN ISOLATION LEVEL READ COMMITTED;
 -- All the work is one statement, so an error undoes all of it, even if the client carries on after errors.

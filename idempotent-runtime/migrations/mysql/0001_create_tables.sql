@@ -1,9 +1,15 @@
 -- idempotent-runtime: creates the tables on MySQL and MariaDB, unless they exist.
+--
+-- The three files work on an empty database, and on the tables of every earlier release. They rely on an error to stop
+-- them. By hand, run each with `mysql DB < FILE`, and never with `source` or by pasting. Stop at the first that fails.
+--
+-- They are less careful than `migrate`. They recognize the tables by their columns alone, without the primary key. They
+-- wait for locks as long as the session allows, and do not retry.
 
 -- Stop if one of the names is taken by a table in neither format 1 nor format 2. MySQL has no conditional SIGNAL outside
 -- stored programs, so the message is reported as an unknown column.
 SET @idempotent_sql = coalesce((
-    SELECT concat('DO `', name, ' does not belong to idempotent-runtime: rename it, or use another database`')
+    SELECT concat('DO `', name, ' does not belong to idempotent-runtime: rename it`')
     FROM (
         SELECT
             'processed_messages' AS name,

@@ -1,4 +1,11 @@
 -- idempotent-runtime: creates the tables in the current schema, unless they exist there.
+--
+-- The three files work on an empty database, and on the tables of every earlier release. They rely on an error to stop
+-- them. By hand, run each with `psql -v ON_ERROR_STOP=1 -f FILE`, and stop at the first that fails.
+--
+-- They are less careful than `migrate`. They recognize the tables by their columns alone, without the primary key. They
+-- wait for locks as long as the session allows, and do not retry. They work in the first schema of `search_path`, so if a
+-- later schema already has the tables, new and empty ones hide them.
 
 -- IF NOT EXISTS alone fails when two sessions create the same table at once.
 SELECT pg_advisory_xact_lock(hashtext('processed_messages'));
@@ -21,7 +28,7 @@ BEGIN
     WHERE NOT (columns @> required AND columns <@ (required || optional_in_format_1))
         AND NOT columns @> (required || optional_in_format_1 || added_in_format_2);
     IF FOUND THEN
-        RAISE 'the table % does not belong to idempotent-runtime: rename it, or use another schema', foreign_table;
+        RAISE 'the table % does not belong to idempotent-runtime: rename it', foreign_table;
     END IF;
 END
 $$;

@@ -1,8 +1,14 @@
--- idempotent-runtime: creates the tables, unless they exist. In the sqlite3 shell, run these files with `-bail`.
+-- idempotent-runtime: creates the tables, unless they exist.
+--
+-- The three files work on an empty database, and on the tables of every earlier release. They rely on an error to stop
+-- them. By hand, run each with `sqlite3 -bail DB < FILE`, and stop at the first that fails.
+--
+-- They are less careful than `migrate`. They recognize the tables by their columns alone, without the primary key. They
+-- wait for locks as long as the session allows, and do not retry.
 
 -- Stop if one of the names is taken by a table in neither format 1 nor format 2. RAISE works only in triggers, so the
 -- message is reported as a bad JSON path.
-SELECT json_extract('{}', table_name || ' does not belong to idempotent-runtime: rename it, or use another database')
+SELECT json_extract('{}', table_name || ' does not belong to idempotent-runtime: rename it')
 FROM (
     SELECT
         'processed_messages' AS table_name,

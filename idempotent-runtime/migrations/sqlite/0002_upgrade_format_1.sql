@@ -3,6 +3,7 @@
 --
 -- SQLite cannot change a column's type, so the tables are rebuilt. It has no conditional DDL either, so this file also
 -- rebuilds tables in format 2, with their rows unchanged. Leave it out if you have no database in format 1.
+-- It fails and changes nothing if you have added columns, indexes, triggers or foreign keys.
 --
 -- Token -1 marks a row from format 1: if the number of such a position is a timestamp, it counts nanoseconds. Format 1
 -- did not record `processed_at`.

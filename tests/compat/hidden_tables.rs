@@ -48,7 +48,7 @@ async fn assert_warns_once(pool: &PgPool, new_schema: &str, old_schema: &str) {
     try_join_all([pool; 3].map(migrate)).await.unwrap();
     assert_eq!(warnings().len(), 1, "{}", log::text());
     let (new, old) = (format!("in schema {new_schema:?}"), format!("are in [{old_schema:?}]"));
-    assert!(log::has_line(&["WARN", &new, &old, "will run again", "guide::operating"]), "{}", log::text());
+    assert!(log::has_line(&["WARN", &new, &old, "will run again", "guide::runbook"]), "{}", log::text());
     assert_is_quiet(pool).await;
 }
 

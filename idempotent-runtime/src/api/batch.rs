@@ -49,13 +49,13 @@ use crate::outcome::Outcome;
 ///
 /// A message's own error is an `Err` from `claims`, or an error that [`deliver`](crate::deliver)
 /// would return. With a [`sequence`](Claim::sequence), the later messages of its entity do not run, and get
-/// [`PredecessorFailed`](crate::Error::PredecessorFailed). The guide lists
-/// [the exceptions](crate::guide::batches#batches-with-a-sequence), such as `consecutive_from`.
+/// [`PredecessorFailed`](crate::Error::PredecessorFailed), whose reference lists the exceptions.
 ///
 /// # Panics
 ///
 /// If the handler panics for a message that runs alone, the other messages are finished, and the panic then resumes.
-/// The guide says [how to deliver the messages again](crate::guide::batches#when-a-message-fails).
+/// The guide says [how to deliver the messages again](crate::guide::batches#when-a-message-fails). With
+/// `panic = "abort"`, the process ends before the other messages are finished.
 ///
 /// # Cancel safety
 ///

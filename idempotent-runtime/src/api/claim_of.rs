@@ -12,7 +12,7 @@ type Field<'a> = (&'a str, &'a (dyn KeyPart + Sync));
 
 impl Claim {
     /// Builds a message's claim with the `key`, `sender` and `retention` of one of this program's handlers, to
-    /// [import](crate::guide::moving#import-your-history) the message or to find its row. The claim has none of the handler's other
+    /// [import](crate::guide::adopting#import-your-history) the message or to find its row. The claim has none of the handler's other
     /// options, such as `sequence` or `fingerprint`.
     ///
     /// `consumer` is the handler's name, as [`catalog`](crate::catalog()) lists it. `fields` has one entry for each field of the `key`
@@ -23,7 +23,7 @@ impl Claim {
     /// has typed into the field's type first, because `"07"` is not `7`.
     ///
     /// This example looks for an order's claim, which exists from the commit until it is purged. It takes a connection, so that you
-    /// can pass the one on which you have selected [a tenant's schema](crate::guide::tenants#tables-in-each-schema). On MySQL and MariaDB, write `?` for
+    /// can pass the one on which you have selected [a tenant's schema](crate::guide::tenants#a-schema-for-each-tenant). On MySQL and MariaDB, write `?` for
     /// each parameter.
     ///
     /// ```

@@ -17,8 +17,8 @@ use crate::value::{decode, encode};
 ///
 /// This is the equivalent of `#[idempotent(replay)]`. Errors are never stored. If the message was processed
 /// without `replay`, a duplicate gets [`Outcome::Duplicate`]. So it does if the value
-/// [loses a member](crate::guide::http#what-is-replayed) when it is read back, if the stored value does not deserialize as
-/// `T`, or if a field of `T` [seems to have been renamed](crate::guide::http#changing-the-value).
+/// [does not survive its JSON](#values-that-do-not-survive-their-json), or
+/// [no longer fits `T`](#values-that-an-earlier-version-stored).
 ///
 /// For a claim without a key, no value is stored, and a repeat gets [`Outcome::Stale`].
 ///
@@ -40,10 +40,40 @@ use crate::value::{decode, encode};
 /// # }
 /// ```
 ///
-/// Before the commit, the value is read back from its JSON, and that copy is serialized too.
+/// The library never puts a value into a log or an error, so it leaves out serde's messages, which quote values.
 ///
-/// The value is stored as JSON, which has no infinite numbers. Inside an `Option`, they are replayed as `None`. The
-/// library never puts a value into a log or an error, so it leaves out serde's messages, which quote values.
+/// # Values that do not survive their JSON
+///
+/// Before the commit, the value is read back from its JSON, and that copy is serialized too. If it cannot be read, the
+/// delivery fails. That happens to a `Vec` that `skip_serializing_if` leaves out, unless it also has `#[serde(default)]`.
+///
+/// If the copy has lost a member, the work commits without a stored value, and a warning is logged. That happens if a
+/// `flatten` map has a key with the name of a field or of an enum's `tag`, and another value, or if an earlier variant of
+/// an `untagged` enum also fits. So do not flatten a map whose keys a client chooses, and give an enum a `tag`.
+///
+/// In these cases, a repeat gets another value, with no warning:
+///
+/// - `Some(())`, `Some(None)` and an infinite number inside an `Option` come back as `None`.
+/// - A field that is written but not read, as with `skip_deserializing` or `rename(serialize = "…")`, gets its default.
+/// - Two variants of an `untagged` enum write the same JSON, or differ only in the type of a number, or in members that
+///   are null or empty.
+/// - A flattened map has a key with the name of an omitted field, which it then fills.
+/// - A flattened struct repeats the name of an outer field, and has a default for it.
+///
+/// # Values that an earlier version stored
+///
+/// [Keep the JSON](crate::guide::http#changing-the-value) of a deployed handler's value. If values are already stored
+/// under two names of a field, add the old one with `#[serde(alias = "…")]`.
+///
+/// A warning is logged, and the outcome is `Duplicate`, if a stored value does not deserialize, or if a field seems to
+/// have been renamed: a struct ignores a stored member that is not null, and writes a field that the stored JSON lacks.
+/// Removing one field while adding or aliasing another looks the same, even in separate deploys.
+///
+/// These edits go unnoticed, so a repeat can get a wrong value, such as `None`:
+///
+/// - reordering a tuple;
+/// - renaming a field that has `skip_serializing_if`;
+/// - renaming a field beside or inside a `flatten` field, or inside an enum that is `untagged` or has a `tag`.
 ///
 /// # Limits
 ///
@@ -86,6 +116,9 @@ where
 /// # Ok(())
 /// # }
 /// ```
+///
+/// It never changes a stored value. To correct a response that you have
+/// [imported](crate::guide::adopting#saved-responses), stop the service, delete that claim, and import it again.
 ///
 /// # Errors
 ///

@@ -25,7 +25,7 @@ impl Disposition {
     /// - this library's permanent errors, such as [`MissingKey`](Error::MissingKey), [`Expired`](Error::Expired) and
     ///   [`FingerprintMismatch`](Error::FingerprintMismatch);
     /// - [`TransactionLost`](Error::TransactionLost), if the claim was kept, or if the handler returned `Ok` and its later
-    ///   writes [may have committed](crate::guide::errors#writes-after-the-transaction-has-ended);
+    ///   writes [may have committed](LossCause#what-may-have-committed);
     /// - [`sqlx::Error::Encode`] for a bound value, and [`sqlx::Error::Decode`], unless `#[error(transparent)]`, a `Box`
     ///   or an `Arc` hides the variant;
     /// - values that the database rejects with one of the codes below.
@@ -61,7 +61,8 @@ impl Disposition {
 /// Marks an error or a description as permanent, so that [`Disposition::of`] returns `DeadLetter` for it.
 ///
 /// The result is a [`sqlx::Error`], which every handler's error type converts from. The mark is found through `anyhow`,
-/// boxes and `#[error(transparent)]`. The error's text and its sources are preserved.
+/// boxes and `#[error(transparent)]`. The error's sources are preserved, and so is its text, after sqlx's prefix
+/// "error occurred while decoding".
 ///
 /// ```
 /// use idempotent_runtime::{Disposition, dead_letter};

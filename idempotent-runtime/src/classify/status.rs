@@ -23,7 +23,7 @@ const SERVICE_UNAVAILABLE: u16 = 503;
 /// | [`Error::FingerprintMismatch`] | 422 | use a new key for a new request |
 /// | any other [transient](is_transient) error | 503 | retry later with the same key |
 /// | a [dead letter](Disposition::of) that the request caused | 400 | correct the request |
-/// | everything else | 500 | report it; a retry is unlikely to help, and [can repeat writes](crate::guide::errors#errors-that-are-reported-only-once) |
+/// | everything else | 500 | report it; a retry is unlikely to help, and [can repeat writes](crate::guide::errors#a-transaction-that-ends-early) |
 ///
 /// The request is the cause of [`Error::MissingKey`], of a rejected timestamp or sequence number, of a value that the
 /// database rejects, and of an error marked with [`dead_letter`](crate::dead_letter). The handler is the cause of

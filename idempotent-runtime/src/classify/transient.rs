@@ -20,7 +20,8 @@ use crate::store::errors::{Fault, fault};
 /// - [`Error::InProgress`] and [`Error::CommitUnknown`];
 /// - a [`BatchError`](crate::BatchError#retrying-the-whole-batch) in which a message has a transient error;
 /// - [`Error::TransactionLost`] from [`join`](crate::join), if a lost connection or a deadlock ended the transaction,
-///   or if a transient error kept the library from creating its savepoint;
+///   or if a transient error kept the library from creating its savepoint. [`LossCause`] tells these from the other
+///   cases;
 /// - [`sqlx::Error::PoolTimedOut`], [`sqlx::Error::WorkerCrashed`], and the `Elapsed` of a tokio timeout;
 /// - [`sqlx::Error::Io`], unless its kind is `InvalidData`, which is how rustls rejects a certificate;
 /// - any [`io::Error`] whose kind says that a connection was refused, was lost or timed out, including `UnexpectedEof`;

@@ -21,7 +21,11 @@ pub(super) async fn check_other_schemas<DB: Database>(
         Ok(rows) => rows,
         Err(error) if guard.is_dead(&error).await => return Err(error),
         Err(error) => {
-            tracing::warn!(%error, "cannot look for tables in other schemas");
+            tracing::warn!(
+                %error,
+                "cannot look for tables in other schemas, so new ones may hide this service's claims. Unless the \
+                 service is new, check that `search_path` reaches its old tables"
+            );
             return Ok(None);
         }
     };
@@ -39,7 +43,7 @@ pub(super) async fn check_other_schemas<DB: Database>(
             "no tables were created in schema {new_schema:?}, because another schema already has this library's, and \
              `search_path` contains `$user`, which changes with the login. If those tables are this service's, new ones \
              would make its old messages run again: restore a path that reaches them, and give this login `USAGE` on \
-             their schema, as \"Keep the tables in the search path\" in `idempotent_runtime::guide::upgrading` \
+             their schema, as \"Keep the tables in the search path\" in `idempotent_runtime::guide::deploying` \
              describes. Only for a new service or tenant, call `idempotent_runtime::migrate_in(&pool, {new_schema:?})` \
              instead. The existing tables are in {schemas}"
         )));
@@ -47,7 +51,7 @@ pub(super) async fn check_other_schemas<DB: Database>(
     Ok(Some(format!(
         "creating empty tables in schema {new_schema:?}, although another schema already has this library's. If those \
          are this service's, its old messages will run again: stop it, and follow \"New tables hide the old ones\" in \
-         the runbook, `idempotent_runtime::guide::operating`. A new service or tenant needs no repair. The existing \
+         `idempotent_runtime::guide::runbook`. A new service or tenant needs no repair. The existing \
          tables are in {schemas}"
     )))
 }

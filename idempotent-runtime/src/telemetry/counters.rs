@@ -1,4 +1,6 @@
 //! The counter `idempotent_messages_total`.
+//!
+//! A `join` call inside a batch is counted on each run, and as `cancelled` if the batch cancels the body around it.
 
 use std::cell::RefCell;
 use std::collections::HashSet;

@@ -79,7 +79,12 @@ pub(crate) fn record_failure(span: &Span, claims: &[Claim], cause: Cause<'_>) {
         Cause::Library(error) => ("failed", "delivery", &*describe(error)),
         Cause::Handler => ("failed", "handler", "the handler returned an error"),
         Cause::Panic => ("failed", "handler", "the handler panicked"),
-        Cause::Cancelled => ("cancelled", "cancelled", "the call was dropped after the handler had begun"),
+        Cause::Cancelled => (
+            "cancelled",
+            "cancelled",
+            "the call was dropped after the handler had begun; if that keeps happening, read \"Deliveries time out\" in \
+             `idempotent_runtime::guide::runbook`",
+        ),
     };
     let _entered = span.enter();
     span.record("outcome", outcome);
@@ -148,7 +153,7 @@ fn describe(error: &sqlx::Error) -> String {
     Error::find(error).and(error.as_database_error()).map_or_else(|| error.to_string(), ToString::to_string)
 }
 
-/// Records how long one run of a handler took.
+/// Records how long one run of a handler took, if it returned. A batch also records a run that panics, or that it cancels.
 #[cfg_attr(not(feature = "metrics"), expect(unused_variables, reason = "only metrics use the arguments"))]
 pub(crate) fn record_handler_time(consumer: &'static str, time: Duration) {
     #[cfg(feature = "metrics")]

@@ -37,7 +37,7 @@ use super::{decimal, text};
 /// # }
 /// ```
 ///
-/// Before you order events by time, read [Choose the number](crate::guide::order#choose-the-number).
+/// Before you order events by time, read [Choose the number](crate::guide::ordering#choose-the-number).
 ///
 /// A sequence stores timestamps in microseconds and integers unchanged. To continue a sequence that was numbered by a
 /// [`UnixSeconds`](crate::UnixSeconds) field of whole seconds, use `timestamp()` and not the plain value.

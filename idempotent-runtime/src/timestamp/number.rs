@@ -49,7 +49,7 @@ pub enum Time {}
     label = "add `ties = \"skip\"` or `ties = \"run\"` to `sequence`",
     note = "with `ties = \"skip\"`, the second of two such events is `Stale` and never runs",
     note = "with `ties = \"run\"`, which requires `key`, both run in the order of their arrival, so the older can overwrite the newer",
-    note = "if the handler is deployed, `\"skip\"` keeps its behaviour, and `\"run\"` needs \"Let ties run\" in `idempotent_runtime::guide::changing`"
+    note = "if the handler is deployed, `\"skip\"` keeps its behaviour, and `\"run\"` needs the steps under \"Edits\" in `idempotent_runtime::guide::changing`"
 )]
 pub trait NeedsNoTies {}
 

@@ -12,7 +12,7 @@ pub(super) const MAX_MICROS: i64 = 253_402_300_800_000_000;
 /// `number` of a `sequence`.
 ///
 /// Integers do not implement it because their unit is unknown. Declare such a field as [`UnixSeconds`] or
-/// [`UnixMillis`]. If the handler is deployed, read [the guide](crate::guide::changing#change-the-type-of-a-number) first.
+/// [`UnixMillis`]. If the handler is deployed, read [the guide](crate::guide::changing#keep-the-stored-form) first.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` does not implement `Timestamp`",
     label = "expected a timestamp",

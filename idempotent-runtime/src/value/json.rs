@@ -50,7 +50,8 @@ pub(crate) fn encode<T: Serialize + DeserializeOwned>(claim: &Claim, value: &T) 
             expected = type_name::<T>(),
             "the value is not stored, because it loses a member when it is read back, so a repeat gets `Duplicate`; \
              look for a flattened key with a field's name, a key or field with the name of an enum's `tag`, or an untagged \
-             enum with an earlier variant that also fits"
+             enum with an earlier variant that also fits. Before you change the type, read \"Changing the value\" in \
+             `idempotent_runtime::guide::http`"
         );
         return Ok(None);
     }
@@ -66,7 +67,8 @@ pub(crate) fn decode<T: Serialize + DeserializeOwned>(claim: &Claim, json: &str)
             claim.key,
             expected = type_name::<T>(),
             error,
-            "the stored value has another type"
+            "the stored value has another type, so the outcome is `Duplicate`; make the type read its old JSON again, as \
+             \"Changing the value\" in `idempotent_runtime::guide::http` describes"
         );
     };
     read_stored(json).inspect_err(warn).ok()

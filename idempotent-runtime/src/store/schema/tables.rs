@@ -186,7 +186,7 @@ impl TableReport {
             TableState::Foreign { reason } => format!(
                 "does not belong to idempotent-runtime ({reason}), and was left untouched. If it does hold this \
                  library's rows, restore its original columns and primary key, or old messages will run again. \
-                 Otherwise follow \"If another table has the same name\" in `idempotent_runtime::guide::upgrading` to \
+                 Otherwise follow \"If another table has the same name\" in `idempotent_runtime::guide::deploying` to \
                  rename it"
             ),
         };

@@ -56,14 +56,20 @@ pub(crate) async fn while_active<DB: Schema>(
                 last_confirmed = Instant::now();
             }
             Liveness::Failed(reason) => {
-                tracing::warn!(session, reason, "cannot confirm that the migration is still running");
+                tracing::warn!(
+                    session,
+                    reason,
+                    "cannot confirm that the migration is still running. If this goes on, `migrate` fails: check the \
+                     connection to the server, and call it again"
+                );
                 failed_probes += 1;
             }
             Liveness::Inconclusive(reason) => {
                 tracing::warn!(
                     session,
                     reason,
-                    "cannot confirm that the migration is still running, but the server is up"
+                    "cannot confirm that the migration is still running, but the server is up. `migrate` waits for up \
+                     to an hour like this: check that the server or pooler has a connection to spare"
                 );
             }
         }

@@ -143,7 +143,7 @@ fn text_after_the_value_is_an_error() {
     assert_eq!(read::<Receipt>(&format!("{NEW} 1")), None);
 }
 
-/// The guide lists these as limits.
+/// The reference of `replay` lists these as limits.
 #[test]
 fn the_changes_that_stay_unseen() {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]

@@ -1,4 +1,15 @@
 //! The handler with SQL that an application would write to do each option's job without the library.
+//!
+//! | option | statements between `BEGIN` and `COMMIT` |
+//! |---|---|
+//! | `key` | `INSERT ... ON CONFLICT DO NOTHING`, or `INSERT IGNORE`, and the update |
+//! | `replay` | as for `key`, and an `UPDATE` that stores the JSON |
+//! | a replayed duplicate | the insert, and a `SELECT` of the JSON, which is then parsed |
+//! | `occurred_at` | as for `key`; the insert counts the expiry from the later of now and the event, and returns the server's time for the check of the event's age |
+//! | `sequence` alone | an upsert that moves the entity's position only forwards, and the update |
+//! | `key` and `sequence` | the insert, the upsert and the update |
+//! | `join` | as for `key`, inside a savepoint, so that an error leaves the caller's transaction usable |
+//! | `batch` | one insert for all claims, and an update for each new one; it fails as a whole if one message fails |
 
 use std::collections::HashSet;
 

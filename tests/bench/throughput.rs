@@ -1,4 +1,12 @@
 //! Measures messages per second. The methods take short turns, so that they meet the same background load.
+//!
+//! A turn lasts 20 ms in `options` and `durare`, and 50 ms in `latency`. There, a method's rate is the mean of its turns'
+//! rates, so that a pause of the machine spoils only one turn. Other turns last 100 ms, or 1 s in `transfers` and `slow`, and
+//! the rate is all messages divided by all the time. In those two, longer turns, as with `--turn=11`, include the library's
+//! later attempts to run batches concurrently again. Eight workers on SQLite take one longer turn.
+//!
+//! Workers finish their last call after a turn ends, and [`best_rate`] decides when the clock stops. Where they deliver new
+//! messages to their own accounts without failures, each method finally delivers its last message again.
 
 use std::time::Duration;
 

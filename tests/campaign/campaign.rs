@@ -1,7 +1,10 @@
 //! One round of the fault campaign. Started by `tests/campaign/run`, which checks the result.
 //!
 //! The first process is the fault injector. It starts copies of itself as consumers, and then kills, pauses and
-//! disconnects them and their database.
+//! disconnects them and their database. MariaDB runs with a synced binary log in every other round.
+//!
+//! A violation prints the message's history and the round's seed, and keeps the consumers' and the server's logs. The seed
+//! reproduces the messages and faults, but not the scheduling of processes.
 
 mod backend;
 mod caller;

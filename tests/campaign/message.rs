@@ -1,4 +1,21 @@
 //! The messages of a round. `checker.py` repeats the rules that derive a message's kind, entity and number from its id.
+//!
+//! Each transfer goes to one of these handlers, by its [`Kind`]:
+//!
+//! | Options | Called |
+//! |---|---|
+//! | `key` | Singly, with `batch`, with `each` and with `join` |
+//! | `key` and `sequence` | Singly and with `batch` |
+//! | `key`, `sender`, `replay`, `fingerprint` and `occurred_at` | Singly, with `batch` and with `join` |
+//! | `key`, `replay`, `fingerprint`, `occurred_at` and `consecutive_from` | Singly and with `batch` |
+//! | `consecutive_from` without a key | Singly and with `batch` |
+//! | `key` and `consecutive_from` | With `join` |
+//!
+//! With `fingerprint`, one delivery in five has another amount under the same key. In the third row, one in ten is an expired
+//! event instead. Consecutive numbers arrive out of order, and some batches contain a message that always fails.
+//!
+//! One transfer in 17 is a ledger transfer, which would go wrong if it read outdated rows. Three are payouts: two use the safe
+//! loop, and one the careless loop. Two are imports. About a third of all messages ignore statement errors.
 
 use std::env;
 

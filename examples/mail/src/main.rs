@@ -12,6 +12,23 @@
 //! The handler's retention suits a provider that can resend an event for a month. Check how long yours can.
 //!
 //! It does not authenticate requests: verify your provider's signature before exposing it.
+//!
+//! # The queue
+//!
+//! `graphile_worker` creates its own schema, so the service's account needs `CREATE` on the database. It tries a mail 25
+//! times with exponential backoff, and then keeps the job as a dead letter. Here, a timeout or a crash counts as an
+//! attempt, and a killed worker's jobs return after about five minutes. To run the dead letters again, use this under the
+//! service's account:
+//!
+//! ```sql
+//! SELECT id FROM graphile_worker.reschedule_jobs(
+//!     array(SELECT id FROM graphile_worker.jobs WHERE attempts >= max_attempts),
+//!     run_at => now(),
+//!     attempts => 0
+//! );
+//! ```
+//!
+//! `examples/webhook` has signature checks, and a worker that survives database restarts.
 
 use std::env;
 use std::num::NonZeroU64;

@@ -41,7 +41,7 @@ impl From<sqlx::Error> for Problem {
             Some(Error::MissingKey { .. }) => (status, "the Idempotency-Key header and the account must not be blank"),
             Some(Error::InProgress { .. }) => (status, "a request with this key is still in progress"),
             Some(Error::FingerprintMismatch { .. }) => {
-                (status, "this key was used for a different request: use a new key")
+                (status, "a request with this key has taken effect, and its content was different: check the account")
             }
             Some(Error::TransactionLost { .. }) if Disposition::of(&error) == Disposition::DeadLetter => {
                 (status, "the payment may have been made: check the account")

@@ -1,4 +1,9 @@
-//! Runs SeaORM queries in a handler's sqlx transaction. Copy this file into your service.
+//! Runs SeaORM queries in a handler's sqlx transaction.
+//!
+//! 1. Copy this file into your service, and add the crates that it uses from this example's `Cargo.toml`.
+//! 2. In the handler, pass `&adapter::Connection::new(tx)` wherever your entities take a connection.
+//! 3. Make `adapter::Error` the handler's error type. It lets `Disposition::of` see the cause of a `DbErr`.
+//! 4. Call the handler with the pool from `database.get_postgres_connection_pool()`.
 //!
 //! For MySQL or SQLite, change the sqlx types and the `DbBackend`.
 

@@ -12,8 +12,8 @@ groups:
           summary: "{{ $labels.consumer }}: {{ $value | humanizePercentage }} of the deliveries fail or are cancelled"
           description: >-
             Find the error in the service's log and fix its cause, then redrive the dead letters.
-            If the log has "delivery cancelled", see "Deliveries are cancelled" in the runbook.
-          runbook_url: idempotent-runtime/src/guide/operating.md#a-dead-letter-has-to-run-again
+            If the log has "delivery cancelled", see "Deliveries time out" in the runbook.
+          runbook_url: idempotent-runtime/src/guide/runbook.md#dead-letters
 
       - alert: DuplicatesRise
         expr: |
@@ -27,7 +27,7 @@ groups:
           description: >-
             Look for "message skipped" in the service's log. If one key keeps repeating, its acknowledgement is lost
             or late.
-          runbook_url: idempotent-runtime/src/guide/operating.md#duplicates-rise
+          runbook_url: idempotent-runtime/src/guide/runbook.md#duplicates-rise
 
       - alert: ConsumerSilent
         expr: |
@@ -37,9 +37,10 @@ groups:
         annotations:
           summary: "{{ $labels.consumer }}: no messages in 30 minutes, down from {{ $value | humanize }} a week ago"
           description: >-
-            Check that the service and its producer are running. If they are, a release may have renamed the handler.
-            In that case, copy its claims to the new name, or redelivered messages will be processed again.
-          runbook_url: idempotent-runtime/src/guide/operating.md#a-handler-was-renamed
+            Check that the service and its producer are running. If they are, a release may have renamed the handler:
+            group `processed_messages` by consumer, and see whether another name's `processed_at` starts where this
+            one's ends. In that case, copy its claims to the new name, or redelivered messages will be processed again.
+          runbook_url: idempotent-runtime/src/guide/runbook.md#a-handler-was-renamed
 
       - alert: NobodyPurges
         expr: |
@@ -52,4 +53,4 @@ groups:
             Look for "cannot purge" in the service's log. If it is not there, nothing calls `purge_every`, and no call of
             `purge` or `purge_in` succeeds. If another process purges instead, remove this alert, because it sees only
             this service's purges.
-          runbook_url: idempotent-runtime/src/guide/operating.md#claims-grow
+          runbook_url: idempotent-runtime/src/guide/runbook.md#claims-grow

@@ -9,18 +9,25 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 
 use servers::{Database, Service, eventually, free_port};
-use sqlx::{Executor as _, PgPool};
+use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 
 const GUIDE: &str = include_str!("../../../../idempotent-runtime/src/guide/services.md");
 
-fn guide_block(language: &str) -> &'static str {
-    GUIDE.split("```").find_map(|block| block.strip_prefix(language)).unwrap().trim_start()
+const PROGRAM: &str = include_str!("../../src/main.rs");
+
+fn block<'a>(text: &'a str, language: &str) -> &'a str {
+    text.split("```").find_map(|block| block.strip_prefix(language)).unwrap().trim_start()
+}
+
+/// Returns the statement that runs the dead letters again, from the program's first comment.
+fn redrive() -> AssertSqlSafe<String> {
+    AssertSqlSafe(block(PROGRAM, "sql").replace("//!", ""))
 }
 
 #[test]
 fn the_guide_shows_this_programs_handler() {
-    let handler = guide_block("rust,no_run");
-    assert!(handler.contains("async fn record_payment") && include_str!("../../src/main.rs").contains(handler));
+    let handler = block(GUIDE, "rust,no_run");
+    assert!(handler.contains("async fn record_payment") && PROGRAM.contains(handler));
 }
 
 /// Accepts mails on one SMTP connection and passes each body to `accept` before it confirms the mail.
@@ -123,7 +130,7 @@ async fn a_crash_counts_as_an_attempt() {
     pool.execute("UPDATE graphile_worker._private_workers SET last_heartbeat_at = '2000-01-01'").await.unwrap();
     service.start_until("listening").await;
     wait_until(&pool, "SELECT locked_at IS NULL FROM graphile_worker.jobs").await;
-    assert_eq!(pool.fetch_all(guide_block("sql")).await.unwrap().len(), 1, "the job is not a dead letter");
+    assert_eq!(pool.fetch_all(redrive()).await.unwrap().len(), 1, "the job is not a dead letter");
 }
 
 #[tokio::test]
@@ -180,7 +187,7 @@ async fn each_committed_payment_gets_one_mail() {
     assert_eq!(post("conflicts", 3).await, 503);
     assert_eq!(post("", 4).await, 500, "a dead letter that was not stored must be redelivered");
 
-    assert_eq!(pool.fetch_all(guide_block("sql")).await.unwrap().len(), 1);
+    assert_eq!(pool.fetch_all(redrive()).await.unwrap().len(), 1);
     eventually("the queue drains", async || count("SELECT count(*) FROM graphile_worker.jobs").await == 0).await;
     service.terminate().await;
 

@@ -181,7 +181,7 @@ async fn a_request_whose_data_was_erased_does_not_run_again() {
     assert_eq!(api.pay("paid", PAYMENT).await.status, 201);
     assert_eq!(api.pay("declined", DECLINED).await.status, 402);
 
-    let runbook = include_str!("../../../../idempotent-runtime/src/guide/operating.md");
+    let runbook = include_str!("../../../../idempotent-runtime/src/guide/runbook.md");
     let erase = runbook.lines().find(|line| line.contains("SET value = NULL")).unwrap().replace("Zo%C3%AB", "alice");
     sqlx::raw_sql(sqlx::AssertSqlSafe(erase)).execute(&api.pool).await.unwrap();
     assert_eq!(api.number("SELECT count(value) + count(fingerprint) FROM processed_messages").await, 0);

@@ -71,7 +71,7 @@ async fn every_panel_and_runbook_query_has_data() {
 
     let panels = panel_queries();
     let mut queries = panels.iter().map(String::as_str).collect::<Vec<_>>();
-    let runbook = include_str!("../../../../idempotent-runtime/src/guide/operating.md");
+    let runbook = include_str!("../../../../idempotent-runtime/src/guide/runbook.md");
     queries.extend(runbook.split("```promql\n").skip(1).filter_map(|block| block.split("```").next()));
     queries.extend(["ALERTS{alertname='MessagesFail'}", "ALERTS{alertname='DuplicatesRise'}"]);
     queries.push("idempotent_purges_total == 0");

@@ -2,6 +2,7 @@
 
 mod conversion;
 mod own_check;
+mod positions;
 mod rollback;
 mod stored_event;
 mod stored_failures;
@@ -13,16 +14,16 @@ use sqlx::pool::PoolOptions;
 use crate::harness::fixture::{Fixture, recipe};
 
 // The first two blocks are versions of one handler, which `conversion` compares.
-include_page!("adopting.2");
 include_page!("adopting.3");
-include_page!("adopting.5");
+include_page!("adopting.4");
 
+const SAVED_RESPONSE: &str = "SELECT status, headers, body FROM idempotency WHERE account = $1 AND key = $2";
 const MARK_PAID: &str = "INSERT INTO orders (id, status) VALUES ($1, 'paid') ON CONFLICT DO NOTHING";
 const INSERT_INVOICE: &str = "INSERT INTO invoices (order_id) VALUES ($1)";
 
 /// A module of its own shows that the listing has all its imports.
 mod ids {
-    include_page!("adopting.4");
+    include_page!("adopting.2");
 
     pub(super) async fn import(pool: &PgPool) -> sqlx::Result<Vec<String>> {
         import_ids(pool).await
@@ -219,6 +220,14 @@ async fn every_saved_response_is_replayed_after_the_old_table_is_dropped() {
     assert!(matches!(outcome, Ok(Outcome::Replayed(_))), "{outcome:?}");
     assert_eq!(db.count("payments").await, payments);
     assert!(pay(&db.app, 1, "new", 500).await.unwrap().is_processed());
+}
+
+/// Looks in the old table before it calls the handler, as the page says to do while rejected rows remain.
+async fn on_request(pool: &PgPool, account: i64, key: &str, cents: i64) -> sqlx::Result<Outcome<Response>> {
+    match sqlx::query_as(SAVED_RESPONSE).bind(account).bind(key).fetch_optional(pool).await? {
+        Some(response) => Ok(Outcome::Replayed(response)),
+        None => pay(pool, account, key, cents).await,
+    }
 }
 
 #[tokio::test]

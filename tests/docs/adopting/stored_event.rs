@@ -91,7 +91,7 @@ struct Observation {
     paid_accounts: Vec<i64>,
 }
 
-/// Step 9: a message and its redelivery, and then a failure, its retry and its redelivery.
+/// The comparison of the last step: a message and its redelivery, and then a failure, its retry and its redelivery.
 async fn observe(
     copies: usize,
     handler: impl AsyncFn(&PgPool, &Event) -> sqlx::Result<&'static str>,

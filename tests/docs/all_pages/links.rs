@@ -136,7 +136,7 @@ fn every_page_and_section_that_the_crates_name_exists() {
             links.push(format!("guide/{page}.md#{anchor}"));
         }
     }
-    for page in ["changing", "operating", "tenants"] {
+    for page in ["changing", "runbook", "tenants"] {
         assert!(links.contains(&format!("guide/{page}.md#")), "no message names {page}");
     }
     links.retain(|link| !resolves(&repository().join("idempotent-runtime/src/guide.rs"), link));
@@ -146,23 +146,18 @@ fn every_page_and_section_that_the_crates_name_exists() {
 #[test]
 fn sections_link_to_the_steps_that_their_readers_need() {
     let reference = include_str!("../../../idempotent-macros/src/idempotent.md");
-    let (changing, operating) = (page("changing"), page("operating"));
+    let (changing, runbook, tenants) = (page("changing"), page("runbook"), page("tenants"));
     for (page, heading, anchor) in [
         (reference, "Misuse", "#correct-a-wrong-key"),
-        (&changing, "Edits", "#correct-a-wrong-key"),
-        (&changing, "Edits", "#add-a-second-tenant"),
-        (&changing, "Edits", "#replace-a-timestamp-with-a-version"),
-        (&changing, "Edits", "#let-ties-run"),
+        (&changing, "Edits", "#stop-and-convert"),
         (&changing, "Edits", "#split-or-merge-handlers"),
-        (&page("keys"), "Name the consumer", "#split-or-merge-handlers"),
-        (&changing, "Split or merge handlers", "#take-payments-out-of-a-sequence"),
-        (&page("ordering"), "Ordered and unordered events", "#take-payments-out-of-a-sequence"),
-        (&changing, "Correct a wrong key", "#an-entity-is-blocked"),
-        (&changing, "Change a key or a sender", "#correct-a-wrong-key"),
-        (&changing, "Change a key or a sender", "#add-a-second-tenant"),
-        (&page("tenants"), "Separate the tenants of a deployed handler", "#add-a-second-tenant"),
-        (&operating, "Duplicates rise", "#correct-a-wrong-key"),
-        (&operating, "A processed message has to run again", "#pass-a-key-to-the-other-service"),
+        (&changing, "Stop and convert", "#repair-messages"),
+        (&page("keys"), "Name the consumer", "#correct-a-wrong-key"),
+        (&page("ordering"), "Newest wins", "#split-or-merge-handlers"),
+        (&tenants, "Separate the tenants of a deployed handler", "#stop-and-convert"),
+        (&tenants, "Separate the tenants of a deployed handler", "#correct-a-wrong-key"),
+        (&runbook, "Duplicates rise", "#correct-a-wrong-key"),
+        (&runbook, "Rerun a message", "#pass-a-key-to-the-other-service"),
     ] {
         assert!(section(page, heading).contains(anchor), "{heading}: {anchor}");
     }

@@ -1,7 +1,6 @@
 //! The code of the batches page, and what the page says about shared transactions.
 
 mod chunks;
-mod deferred;
 mod panics;
 mod sharing;
 

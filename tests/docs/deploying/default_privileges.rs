@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, Outcome, migrate, replay};
+use idempotent_runtime::{Claim, Outcome, Ties, migrate, replay};
 use sqlx::{AssertSqlSafe, Executor as _};
 
 use crate::harness::fixture::{Fixture, grants, recipe};
@@ -17,7 +17,8 @@ async fn run_as(db: &Fixture, role: &str, statement: &str) -> sqlx::Result<u64> 
 }
 
 async fn pay(db: &Fixture, number: i64, response: &str) -> Outcome<String> {
-    let claim = Claim::new("api.pay", number).unwrap().retention(Duration::from_hours(24)).sequence("account", number);
+    let claim = Claim::new("api.pay", number).unwrap().sender("client").retention(Duration::from_hours(24));
+    let claim = claim.sequence("account", number).ties(Ties::Skip);
     replay(&db.app, &claim, async |_| Ok::<_, sqlx::Error>(response.to_owned())).await.unwrap()
 }
 

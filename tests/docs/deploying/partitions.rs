@@ -4,20 +4,22 @@ use idempotent_runtime::{Claim, Outcome, join, migrate, purge, replay};
 use servers::{Server, Subscription, eventually, psql};
 use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 
-use crate::harness::fixture::{Fixture, code_spans, page, section};
+use crate::harness::fixture::{Fixture, code_spans};
 
 pub(crate) const PARTITION: &str = include_str!("../../../docs/partition.sql");
 
-/// Returns the page's pattern for `pg_dump -t`.
-pub(crate) fn pages_pattern() -> String {
-    let page = page("deploying");
-    let pattern = code_spans(section(&page, "Partitions")).find_map(|code| code.strip_prefix("-t "));
+/// Returns the pattern for `pg_dump -t`, from the script's first comment.
+pub(crate) fn dump_pattern() -> String {
+    let pattern = code_spans(PARTITION).find_map(|code| code.strip_prefix("-t "));
     pattern.unwrap().trim_matches('\'').to_owned()
 }
 
+fn claim(id: i64) -> Claim {
+    Claim::new("partitions", id).unwrap().sender("client")
+}
+
 async fn deliver(pool: &PgPool, id: i64) -> Outcome<i64> {
-    let claim = Claim::new("partitions", id).unwrap();
-    replay(pool, &claim, async |_| Ok::<_, sqlx::Error>(id)).await.unwrap()
+    replay(pool, &claim(id), async |_| Ok::<_, sqlx::Error>(id)).await.unwrap()
 }
 
 async fn migrated(database: &servers::Database) -> PgPool {
@@ -78,7 +80,7 @@ async fn a_claim_in_flight_is_kept_at_every_default_isolation_level() {
     for level in ["read committed", "repeatable read", "serializable"] {
         let db = Fixture::new().await;
         let mut delivery = db.app.begin().await.unwrap();
-        join(&mut delivery, &Claim::new("partitions", 1).unwrap(), async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
+        join(&mut delivery, &claim(1), async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
 
         let mut session = db.owner.acquire().await.unwrap();
         session.execute(AssertSqlSafe(format!("SET default_transaction_isolation = '{level}'"))).await.unwrap();

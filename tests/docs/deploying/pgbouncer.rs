@@ -68,10 +68,10 @@ async fn in_session_mode_every_query_executes_its_own_statement() {
 #[tokio::test]
 async fn a_path_that_is_set_for_the_login_applies_behind_the_pooler() {
     let page = page("deploying");
-    let recipe = page.split('`').find(|code| code.starts_with("ALTER ROLE")).unwrap();
+    let recipe = page.split('`').find(|code| code.starts_with("ALTER ROLE app")).unwrap();
     let db = Fixture::new().await;
     db.execute("CREATE SCHEMA billing").await;
-    db.execute(&recipe.replace("billing_2", "CURRENT_USER")).await;
+    db.execute(&recipe.replace("ROLE app", "ROLE CURRENT_USER")).await;
 
     let pgbouncer = Server::pgbouncer(&db.database).await;
     let pool = PgPool::connect(pgbouncer.url()).await.unwrap();

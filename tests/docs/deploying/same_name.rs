@@ -49,12 +49,11 @@ where
     let error = migrate(&owner).await.unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
 
-    // Step 2.
+    // The rename comes before `migrate`.
     let migrator = migrator(&MIGRATIONS);
     migrator.run(&owner).await.unwrap();
     migrate(&owner).await.unwrap();
 
-    // Step 3.
     run(&grants()).await;
     let app = connect_app().await;
     let select_ids = "SELECT id FROM processed_events";
@@ -63,7 +62,7 @@ where
         run("GRANT SELECT, INSERT ON processed_events TO app").await;
     }
 
-    // Step 4.
+    // The import.
     let rows = app.fetch_all(select_ids).await.unwrap();
     let claims = rows.iter().map(|row| claim(row.get(0)));
     deliver_batch(&app, claims, async |_, _| Ok::<_, sqlx::Error>(())).await.unwrap();

@@ -6,7 +6,7 @@ use sqlx::postgres::PgConnectOptions;
 use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 
 use super::migrator;
-use crate::harness::fixture::recipe;
+use crate::harness::fixture::copy_to_billing;
 
 pub(crate) const WALLETS: &str = "CREATE TABLE wallets (id bigint PRIMARY KEY, cents bigint NOT NULL)";
 
@@ -90,9 +90,7 @@ async fn a_corrected_path_repeats_messages_unless_their_claims_are_copied() {
         assert_eq!(credit(&unquoted, "old").await, Outcome::Processed(5));
 
         if is_copied {
-            let copy = recipe("operating", "New tables hide the old ones", 2)
-                .replace("billing.credit", "wallets.credit")
-                .replace("billing.", r#""Billing"."#);
+            let copy = copy_to_billing("wallets.credit").replace("billing.", r#""Billing"."#);
             unquoted.execute(AssertSqlSafe(copy)).await.unwrap();
         }
         let quoted = connect(&database, r#""Billing",public"#).await;
@@ -101,7 +99,7 @@ async fn a_corrected_path_repeats_messages_unless_their_claims_are_copied() {
     }
 }
 
-/// Step 4 of "Move a tenant to its own schema".
+/// "Move a tenant to its own schema", for a whole service.
 #[tokio::test]
 async fn a_move_keeps_the_services_rows_only_if_its_tables_and_migrations_move_too() {
     for (moved, balance) in [(&[][..], 5), (&["wallets", "_sqlx_migrations"], 1010)] {
@@ -113,7 +111,7 @@ async fn a_move_keeps_the_services_rows_only_if_its_tables_and_migrations_move_t
         assert_eq!(credit(&original, "old").await, Outcome::Processed(1005));
 
         migrate_in(&original, "billing").await.unwrap();
-        let copy = recipe("operating", "New tables hide the old ones", 2).replace("billing.credit", "wallets.credit");
+        let copy = copy_to_billing("wallets.credit");
         original.execute(AssertSqlSafe(copy)).await.unwrap();
         for table in moved {
             original.execute(AssertSqlSafe(format!("ALTER TABLE {table} SET SCHEMA billing"))).await.unwrap();

@@ -1,4 +1,5 @@
-//! The cases of "A transaction that ends early" that the suite's `outlived` tests leave out.
+//! The cases of a transaction that ends early, from the reference of `LossCause`, that
+//! the suite's `outlived` tests leave out.
 
 use futures_util::FutureExt as _;
 use idempotent_runtime::{Claim, Disposition, Error, dead_letter, deliver, join, migrate};

@@ -52,9 +52,19 @@ pub(crate) fn recipe(name: &str, heading: &str, index: usize) -> String {
     block.to_owned()
 }
 
-/// The runbook's grants for the account `app`.
+/// The guide's grants for the account `app`.
 pub(crate) fn grants() -> String {
     recipe("deploying", "Accounts", 0)
+}
+
+/// The runbook's statements that copy rows from `public` to the schema `billing`, for `consumer` in place of its first.
+pub(crate) fn copy_to_billing(consumer: &str) -> String {
+    recipe("runbook", "New tables hide the old ones", 1).replace("billing.credit", consumer)
+}
+
+/// The runbook's statement that deletes the claim of the key `evt_123`, for this consumer and sender.
+pub(crate) fn delete_claim(consumer: &str, sender: &str) -> String {
+    recipe("runbook", "Rerun a message", 0).replace("billing.grant_credit", consumer).replace("stripe", sender)
 }
 
 /// Replaces the account in `url` with `app`, which has the same password.

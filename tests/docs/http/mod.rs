@@ -1,5 +1,6 @@
 //! The recipes of the HTTP page.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -9,7 +10,7 @@ use servers::eventually;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::harness::fixture::Fixture;
+use crate::harness::fixture::{Fixture, recipe};
 
 include_page!("http");
 
@@ -78,7 +79,7 @@ async fn the_endpoint_answers_as_the_table_says() {
     assert_eq!(post(Some("running"), BODY).await, (409, String::new()));
     first.rollback().await.unwrap();
 
-    db.execute(&crate::operating::runbook::erase::statement().replace("Zo%C3%AB", "1")).await;
+    db.execute(&recipe("runbook", "Erase a customer's data", 0).replace("Zo%C3%AB", "1")).await;
     assert_eq!(post(Some("paid"), BODY).await, (409, ALREADY_PROCESSED.to_owned()));
     assert_eq!(post(Some("paid"), r#"{"cents": 900}"#).await.0, 409);
 
@@ -190,7 +191,7 @@ async fn a_response_is_replayed_only_for_the_same_account_and_body() {
 async fn a_large_answer_in_a_table_is_made_once_and_its_id_is_replayed() {
     let db = Fixture::new().await;
     db.execute("CREATE TABLE answers (id serial, body text); GRANT ALL ON answers, answers_id_seq TO app").await;
-    let (claim, answer) = (Claim::new("reports", "k").unwrap(), "a".repeat(1_500_000));
+    let (claim, answer) = (Claim::new("reports", "k").unwrap().sender(1), "a".repeat(1_500_000));
     let error = replay(&db.app, &claim, async |_| Ok::<_, sqlx::Error>(answer.clone())).await.unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::ValueTooLarge { .. })), "{error}");
 
@@ -224,7 +225,7 @@ async fn a_value_that_leaves_out_an_empty_list_fails_until_the_field_has_a_defau
     }
 
     let db = Fixture::new().await;
-    let claim = Claim::new("api.receipt", "key").unwrap();
+    let claim = Claim::new("api.receipt", "key").unwrap().sender(1);
     for result in join_all((0..8).map(|_| replay(&db.app, &claim, book::<WithoutDefault>))).await {
         assert!(matches!(result, Err(sqlx::Error::Encode(_))), "{result:?}");
     }
@@ -313,4 +314,27 @@ async fn a_json_fingerprint_ignores_layout_but_tells_integers_from_floats() {
     assert!(request(r#"{ "b": 1, "a": 10 }"#).await.unwrap().is_duplicate());
     let error = request(r#"{"a":10.0,"b":1}"#).await.unwrap_err();
     assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+}
+
+#[tokio::test]
+async fn a_typed_request_is_replayed_across_a_new_field_and_refused_if_it_differs() {
+    let db = Fixture::new().await;
+    let send = async |key, cents, currency: Option<&str>| {
+        let refund = Refund { order: "7".to_owned(), cents, currency: currency.map(str::to_owned) };
+        refund_order(&db.app, 1, key, &refund).await
+    };
+    // The release before `currency` processed this request.
+    let earlier = serde_json::json!({ "order": "7", "cents": 500 });
+    let claim = Claim::new("tests-docs.refund_order", "old").unwrap().sender(1).fingerprint(earlier);
+    replay(&db.app, &claim, async |_| Ok::<_, sqlx::Error>(40)).await.unwrap();
+    assert_eq!(send("old", 500, None).await.unwrap(), Outcome::Replayed(40));
+
+    assert_eq!(send("new", 500, Some("EUR")).await.unwrap(), Outcome::Processed(1));
+    assert_eq!(send("new", 500, Some("EUR")).await.unwrap(), Outcome::Replayed(1));
+    for (key, cents, currency) in [("old", 500, Some("EUR")), ("new", 900, Some("EUR")), ("new", 500, None)] {
+        let error = send(key, cents, currency).await.unwrap_err();
+        assert_matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. }), "{key} {cents} {currency:?}");
+        assert_eq!(http_status(&error), 422);
+    }
+    assert_eq!((db.count("payments").await, db.count("payments WHERE cents = -500").await), (1, 1));
 }

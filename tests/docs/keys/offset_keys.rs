@@ -12,7 +12,7 @@ const TOPICS: [&str; 3] = ["eu_orders", "eu-orders", "eu_orders2"];
 
 fn key_of_the_second_handler() -> String {
     let page = page("ordering");
-    let key = code_spans(section(&page, "A record that fails")).find_map(|code| code.strip_prefix("key = "));
+    let key = code_spans(section(&page, "A record that fails")).find(|code| code.contains("{record.offset}"));
     key.unwrap().trim_matches('"').to_owned()
 }
 
@@ -66,7 +66,7 @@ async fn only_an_id_in_the_body_recognises_a_producers_retry() {
     assert_eq!(db.count("payments").await, 2);
 
     let page = page("keys");
-    let row = section(&page, "Choose a key").lines().find(|line| line.contains("#stream-offsets")).unwrap();
+    let row = section(&page, "Choose a key").lines().find(|line| line.contains("{record.")).unwrap();
     let key = code_spans(row).find_map(|code| code.strip_prefix("key = ")).unwrap().split('"').nth(1).unwrap();
     for (offset, runs) in [("7", true), ("8", false)] {
         let key = key.replace("{record.event_id}", "evt_1").replace("{record.offset}", offset);

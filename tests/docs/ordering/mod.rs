@@ -1,10 +1,12 @@
-//! The listings of the page on order, under the restricted account.
+//! The listings of the page on ordering, under the restricted account.
 
 mod numbers;
 mod sagas;
 mod ties;
 
-use crate::harness::fixture::{Fixture, recipe};
+use idempotent_runtime::{Claim, deliver};
+
+use crate::harness::fixture::{Fixture, delete_claim, recipe};
 
 include_page!("ordering");
 
@@ -89,12 +91,12 @@ async fn a_restart_after_a_purge_does_not_rerun_copies_of_events() {
 
 #[tokio::test]
 async fn an_existing_consumer_resumes_at_its_committed_offsets() {
-    let adopt = recipe("ordering", "An existing consumer", 0);
     let db = Fixture::new().await;
     // The old consumer had applied some, none and all of a partition's 110 records.
     for (partition, committed) in [(0, 100), (1, 0), (2, 110)] {
-        let adopt = adopt.replace("orders/0", &format!("eu.order-events/{partition}"));
-        db.execute(&adopt.replace("100", &committed.to_string())).await;
+        let entity = Template::new("{topic}/{partition}", &[&"eu.order-events", &partition]).unwrap();
+        let position = Claim::in_sequence("billing.offsets", entity, committed - 1).unwrap();
+        deliver(&db.app, &position, async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
         assert_eq!(next_offset(&db.app, "eu.order-events", partition).await.unwrap(), Some(committed));
 
         for offset in (0..110).chain((0..110).rev()) {
@@ -110,14 +112,17 @@ async fn an_existing_consumer_resumes_at_its_committed_offsets() {
 #[tokio::test]
 async fn a_rerun_needs_the_runbooks_steps_for_the_joined_handler_too() {
     let db = Fixture::new().await;
-    let [move_back, delete_claim] = crate::operating::runbook::rerun::statements();
-    let for_handler = |sql: &str, name| sql.replace("billing.grant_credit", name).replace("stripe", "");
+    let move_back = recipe("runbook", "Set a position", 0)
+        .replace("ledger.book", "billing.offsets")
+        .replace("'7'", "'t/0'")
+        .replace("SET number = 5", "SET number = 4")
+        .replace("AND number = 4", "AND number = 5");
     let record = Record { topic: "t".to_owned(), partition: 0, offset: 5, event_id: "evt_123".to_owned(), cents: 5 };
     on_record(&db.app, &record).await.unwrap();
     db.execute("DELETE FROM payments").await;
 
-    for (inner_step, payments) in [(None, 0), (Some(for_handler(&delete_claim, "billing.payments")), 1)] {
-        db.execute(&for_handler(&move_back, "billing.offsets").replace("order-7", "t/0")).await;
+    for (inner_step, payments) in [(None, 0), (Some(delete_claim("billing.payments", "")), 1)] {
+        db.execute(&move_back).await;
         if let Some(statement) = inner_step {
             db.execute(&statement).await;
         }

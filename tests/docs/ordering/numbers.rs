@@ -1,6 +1,6 @@
-//! The kinds of number that the page on order warns against.
+//! The kinds of number that the page on ordering warns against.
 
-use idempotent_runtime::{Claim, Outcome, deliver, position_of};
+use idempotent_runtime::{Claim, Outcome, Ties, deliver, position_of};
 use sqlx::{Executor as _, PgTransaction};
 
 use crate::harness::fixture::Fixture;
@@ -44,7 +44,8 @@ async fn new_messages_are_stale_after_their_counter_has_started_again() {
     for (boot, outcome) in [(1, Outcome::Processed(())), (2, Outcome::Stale)] {
         for number in 1..=3 {
             let without_key = Claim::in_sequence("meters.read", "device", number).unwrap();
-            let with_new_key = Claim::new("meters.book", (boot, number)).unwrap().sequence("device", number);
+            let with_new_key =
+                Claim::new("meters.book", (boot, number)).unwrap().sequence("device", number).ties(Ties::Skip);
             for claim in [without_key, with_new_key] {
                 assert_eq!(book(&db, &claim, boot).await, outcome, "{claim:?}");
             }

@@ -1,4 +1,4 @@
-//! The example of two tied events, from the page on order.
+//! What `ties = "run"` does to two events with one number.
 
 use futures_util::future::try_join_all;
 use idempotent_runtime::{UnixSeconds, idempotent};

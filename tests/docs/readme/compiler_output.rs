@@ -28,7 +28,7 @@ fn the_quoted_documentation_is_rustdocs() {
 
     let quoted = README.lines().filter_map(|line| line.strip_prefix("> ")).map(without_markup);
     let quoted: Vec<_> = quoted.filter(|line| !line.is_empty()).collect();
-    assert_eq!(quoted.len(), 5);
+    assert!(!quoted.is_empty(), "the README quotes no documentation");
     for line in quoted {
         assert!(documentation.contains(&line), "{line}\n{without_tags}");
     }

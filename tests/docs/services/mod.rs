@@ -13,7 +13,7 @@ use servers::eventually;
 use sqlx::{Executor as _, PgConnection};
 use tokio::sync::RwLock;
 
-use crate::harness::fixture::{Fixture, recipe};
+use crate::harness::fixture::{Fixture, delete_claim, recipe};
 
 include_page!("services");
 
@@ -130,8 +130,7 @@ async fn a_rerun_sends_the_key_of_the_first_run() {
     let api = PaymentApi::default();
     charge_order(&db.app, "evt_123", &api).await.unwrap();
 
-    let [_, delete_claim] = crate::operating::runbook::rerun::statements();
-    db.execute(&delete_claim.replace("billing.grant_credit", "tests-docs.charge_order").replace("stripe", "")).await;
+    db.execute(&delete_claim("tests-docs.charge_order", "")).await;
     assert!(charge_order(&db.app, "evt_123", &api).await.unwrap().is_processed());
     assert_eq!(api.charges(), ["evt_123"]);
 }
@@ -147,12 +146,11 @@ async fn a_rerun_after_a_change_of_sender_charges_again() {
     let message = || Claim::new("shop.fulfil", "evt_123").unwrap();
     send(message()).await;
 
-    db.execute(&recipe("changing", "Add a second tenant", 0)).await;
+    db.execute(&recipe("changing", "Rewrite the rows", 0)).await;
     send(message().sender("acme")).await;
     assert_eq!(api.charges(), ["7"]);
 
-    let [_, delete_claim] = crate::operating::runbook::rerun::statements();
-    db.execute(&delete_claim.replace("billing.grant_credit", "shop.fulfil").replace("stripe", "acme")).await;
+    db.execute(&delete_claim("shop.fulfil", "acme")).await;
     send(message().sender("acme")).await;
     assert_eq!(api.charges(), ["7", "7"]);
 }

@@ -2,10 +2,10 @@
 
 use futures_util::future::join_all;
 use idempotent_runtime::{Claim, idempotent};
-use sqlx::{AssertSqlSafe, Executor as _, PgTransaction};
+use sqlx::{Executor as _, PgTransaction};
 
 use super::{DECLINED, PaymentApi};
-use crate::harness::fixture::{Fixture, recipe};
+use crate::harness::fixture::Fixture;
 
 /// The flag is NULL until the first refill, as after `ADD COLUMN`, and false before later ones.
 const TABLES: &str = "
@@ -50,8 +50,8 @@ async fn without_a_job_a_charge_whose_reply_was_lost_is_never_credited() {
 
 #[idempotent(key = "{id}")]
 async fn spend_and_enqueue(tx: &mut PgTransaction<'_>, id: i64) -> sqlx::Result<()> {
-    let set_flag = sqlx::query(AssertSqlSafe(recipe("services", "Pass a key to the other service", 0))).bind(1_i64);
-    if debit(tx).await? && set_flag.execute(&mut **tx).await?.rows_affected() == 1 {
+    let set_flag = "UPDATE wallets SET refilling = true WHERE refilling IS NOT TRUE";
+    if debit(tx).await? && tx.execute(set_flag).await?.rows_affected() == 1 {
         sqlx::query("INSERT INTO jobs VALUES ($1)").bind(id).execute(&mut **tx).await?;
     }
     Ok(())

@@ -44,7 +44,8 @@ async fn charge_or_count_refusal(
     api: &PaymentApi,
 ) -> anyhow::Result<()> {
     sqlx::query("SELECT 1 FROM orders WHERE id = $1 FOR KEY SHARE").bind(order).fetch_one(&mut **tx).await?;
-    let answer = api.charge(order, &claim.idempotency_key("charge")).await?;
+    // "Stop and convert" gives the new version a new purpose.
+    let answer = api.charge(order, &claim.idempotency_key("charge-v2")).await?;
     let update = if answer == DECLINED {
         sqlx::query("UPDATE orders SET refusals = $1 WHERE id = $2").bind(refusals + 1)
     } else {
@@ -128,24 +129,31 @@ async fn send_traffic(db: &Fixture, api: &PaymentApi) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn the_steps_for_a_wrong_key_take_a_deployed_handler_to_the_new_key() {
+async fn stopping_and_converting_takes_a_deployed_handler_to_the_new_key() {
     let (db, api) = deployed_service().await;
+    let store_claim = async |order: &str| {
+        let outcome = deliver(&db.app, &new_claim(order, 0), async |_| Ok::<_, sqlx::Error>(())).await;
+        assert!(outcome.unwrap().is_processed());
+    };
 
-    // Step 2 settles the failed messages, by the answers that the other service has on record.
+    // Rebuild the claims, also that of the refusal.
+    db.execute(&recipe("changing", "Rebuild the rows", 0).replace("shop.fulfil", "tests-docs.charge_order")).await;
+    let select = sqlx::query_scalar("SELECT id FROM orders WHERE charge IS NOT NULL");
+    let answered: Vec<String> = select.fetch_all(&db.app).await.unwrap();
+    for order in answered {
+        store_claim(&order).await;
+    }
+
+    // Settle the failed messages, by the answers that the other service has on record.
     for order in ["unanswered", "unanswered refusal"] {
+        store_claim(order).await;
         let key = Claim::new("tests-docs.charge_order", order).unwrap().idempotency_key("charge");
         let answer = api.by_key.lock().unwrap()[&key].answer.clone();
         db.execute(&format!("UPDATE orders SET charge = '{answer}' WHERE id = '{order}'")).await;
     }
-    db.execute(&format!("UPDATE orders SET refusals = 1, charge = NULL WHERE charge = '{DECLINED}'")).await;
 
-    // Steps 3 and 4.
-    db.execute(&recipe("changing", "Correct a wrong key", 2).replace("shop.fulfil", "tests-docs.charge_order")).await;
-    let select = sqlx::query_scalar("SELECT id FROM orders WHERE charge IS NOT NULL OR refusals = 1");
-    let answered: Vec<String> = select.fetch_all(&db.app).await.unwrap();
-    for order in answered {
-        deliver(&db.app, &new_claim(&order, 0), async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
-    }
+    // Old messages count 0, so a refused order's next try counts 1.
+    db.execute(&format!("UPDATE orders SET refusals = 1, charge = NULL WHERE charge = '{DECLINED}'")).await;
 
     for _ in 0..2 {
         assert_eq!(send_traffic(&db, &api).await, ORDERS);

@@ -47,9 +47,10 @@ async fn add_tenant(db: &Fixture, tenant: &str) {
 /// Returns the statement of `begin_in_schema`, with the extension's schema and the page's check for each table.
 fn set_path(extension_schema: &str) -> String {
     let page = page("tenants");
-    let check = code_spans(section(&page, "Tables in each schema")).find(|code| code.ends_with("::regclass")).unwrap();
+    let check =
+        code_spans(section(&page, "A schema for each tenant")).find(|code| code.ends_with("::regclass")).unwrap();
     let tables = LIBRARY_TABLES.into_iter().chain(OWN_TABLES);
-    let checks = tables.map(|table| check.replace("processed_messages", table)).collect::<Vec<_>>().join(", ");
+    let checks = tables.map(|table| check.replace("invoices", table)).collect::<Vec<_>>().join(", ");
     format!("SELECT set_config('search_path', quote_ident($1) || ', {extension_schema}', true), {checks}")
 }
 

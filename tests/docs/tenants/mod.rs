@@ -1,15 +1,21 @@
 //! The recipes of the tenants page.
 
 mod extensions;
+mod one_tenant_move;
 mod pooled_move;
 mod schema_move;
 
 use idempotent_runtime::{Error, testing};
 use sqlx::AssertSqlSafe;
 
-use crate::harness::fixture::{Fixture, code_spans, page, recipe, section};
+use crate::harness::fixture::{Fixture, code_spans, grants, page, recipe, section};
 
 include_page!("tenants");
+
+/// Gives a role the rights on the library's tables.
+fn grants_to(role: &str) -> String {
+    grants().replace("TO app", &format!("TO {role}"))
+}
 
 #[tokio::test]
 async fn row_level_security_separates_tenants_with_the_same_key() {
@@ -38,7 +44,7 @@ async fn row_level_security_separates_tenants_with_the_same_key() {
 async fn a_role_needs_grants_only_if_it_makes_the_claim() {
     let policy = recipe("tenants", "Row-level security", 0);
     let role = recipe("tenants", "Switch roles", 0);
-    let grant_claims = recipe("tenants", "Switch roles", 1);
+    let grant_claims = grants_to("tenant_user");
     let db = Fixture::new().await;
     db.execute(&policy).await;
     db.execute(&role).await;
@@ -71,7 +77,7 @@ async fn a_role_reaches_other_tenants_claims_only_with_the_grant() {
         sqlx::query_scalar::<_, String>("DELETE FROM processed_messages RETURNING value").fetch_all(&mut *tx).await
     };
     assert!(take_values_as_b().await.unwrap_err().to_string().contains("permission denied"));
-    db.execute(&recipe("tenants", "Switch roles", 1)).await;
+    db.execute(&grants_to("tenant_user")).await;
     assert_eq!(take_values_as_b().await.unwrap(), ["1"]);
 }
 
@@ -83,7 +89,7 @@ async fn a_role_of_the_services_own_joins_under_the_clients_policies_and_hides_t
     db.execute("CREATE ROLE authenticated NOINHERIT; GRANT SELECT, INSERT ON invoices TO authenticated").await;
     db.execute(&recipe("tenants", "Row-level security", 0).replace("USING", "TO authenticated USING")).await;
     db.execute(create_role).await;
-    db.execute(&recipe("tenants", "Switch roles", 1).replace("tenant_user", "app_client")).await;
+    db.execute(&grants_to("app_client")).await;
 
     let begin_as = async |role: &str| {
         let mut tx = begin_for_tenant(&db.app, "a").await.unwrap();
@@ -143,8 +149,8 @@ async fn each_schema_keeps_and_purges_its_own_claims() {
 /// The tenant's path also reaches the tables in `public`, to which the role has access.
 #[tokio::test]
 async fn a_role_claims_in_the_tenants_schema_only_with_usage_and_rights_on_its_tables() {
-    let grant_claims = recipe("tenants", "Switch roles", 1);
-    let schema_in_use = recipe("operating", "New tables hide the old ones", 3);
+    let grant_claims = grants_to("tenant_user");
+    let schema_in_use = recipe("runbook", "New tables hide the old ones", 2);
     let db = Fixture::new().await;
     db.execute(&recipe("tenants", "Switch roles", 0)).await;
     db.execute(&grant_claims).await;

@@ -8,7 +8,7 @@ use servers::{Server, eventually, psql};
 use sqlx::PgPool;
 use url::Url;
 
-use crate::harness::fixture::{Fixture, recipe};
+use crate::harness::fixture::{Fixture, copy_to_billing};
 
 /// Starts the service, delivers the messages, and stops it. Returns how many ran.
 async fn serve(bouncer: &Server, ids: Range<i64>) -> usize {
@@ -35,7 +35,7 @@ async fn new_messages_run_again_later_unless_the_pooler_reconnects_before_the_st
         assert_eq!(serve(&bouncer, 0..20).await, 20);
 
         migrate_in(&db.owner, "billing").await.unwrap();
-        db.execute(&recipe("operating", "New tables hide the old ones", 2)).await;
+        db.execute(&copy_to_billing("billing.credit")).await;
         db.execute("ALTER ROLE CURRENT_USER SET search_path = billing, public").await;
         if reconnects {
             reconnect(&bouncer);

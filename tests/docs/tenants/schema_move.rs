@@ -12,7 +12,7 @@ use sqlx::{AssertSqlSafe, PgPool};
 use crate::deploying::migrator;
 use crate::deploying::partitions::PARTITION;
 use crate::deploying::search_path::{WALLETS, credit};
-use crate::harness::fixture::{grants, password, recipe, url_as};
+use crate::harness::fixture::{copy_to_billing, grants, password, recipe, url_as};
 
 const NEW_PATH: &str = "billing,public";
 const PUBLISH: &str = "ALTER PUBLICATION service ADD TABLE processed_messages, processed_messages_positions";
@@ -80,8 +80,7 @@ impl Service {
     }
 
     fn copy_claims(&self) {
-        let copy = recipe("operating", "New tables hide the old ones", 2);
-        self.run("dba", &copy.replace("billing.credit", "wallets.credit"));
+        self.run("dba", &copy_to_billing("wallets.credit"));
     }
 
     fn move_own_tables(&self, migrators_rights: &str) {

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use servers::pg_dump;
 
 use super::{OPEN_BY_DEFAULT, Site};
-use crate::deploying::partitions::pages_pattern;
+use crate::deploying::partitions::dump_pattern;
 
 /// Returns a dump of the payments and of the tables that match `pattern`, or the errors of `pg_dump`.
 fn dump(site: &Site, account: &str, pattern: &str) -> Result<String, String> {
@@ -27,7 +27,7 @@ async fn a_dump_has_the_claims_only_if_it_matches_the_partitions() {
     let copy = restore(&site, &dump(&site, "backup", "processed_messages").unwrap()).await;
     assert_eq!(copy.count("owner", "processed_messages").await, 0);
 
-    let copy = restore(&site, &dump(&site, "backup", &pages_pattern()).unwrap()).await;
+    let copy = restore(&site, &dump(&site, "backup", &dump_pattern()).unwrap()).await;
     copy.assert_serves("app").await;
 }
 
@@ -37,10 +37,10 @@ async fn an_account_with_explicit_grants_needs_select_on_the_partitions() {
     let site = Site::new("").await;
     site.run("owner", grant);
     site.partition("owner");
-    assert!(dump(&site, "backup", &pages_pattern()).unwrap_err().contains("permission denied"));
+    assert!(dump(&site, "backup", &dump_pattern()).unwrap_err().contains("permission denied"));
 
     site.run("owner", grant);
-    let copy = restore(&site, &dump(&site, "backup", &pages_pattern()).unwrap()).await;
+    let copy = restore(&site, &dump(&site, "backup", &dump_pattern()).unwrap()).await;
     copy.assert_serves("app").await;
 }
 
@@ -53,7 +53,7 @@ async fn a_restore_opens_the_tables_until_the_revoke_is_repeated() {
         }
         site.revoke();
 
-        let copy = restore(&site, &dump(&site, "owner", &pages_pattern()).unwrap()).await;
+        let copy = restore(&site, &dump(&site, "owner", &dump_pattern()).unwrap()).await;
         assert_eq!(copy.tables_open_to("anon").await, tables);
         copy.revoke();
         assert_eq!(copy.tables_open_to("anon").await, 0);

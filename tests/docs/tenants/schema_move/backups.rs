@@ -4,8 +4,8 @@ use idempotent_runtime::Outcome;
 use servers::{Server, log, pg_dump, psql};
 
 use super::{NEW_PATH, Service, send, server_with_accounts};
-use crate::deploying::partitions::pages_pattern;
-use crate::harness::fixture::{recipe, url_as};
+use crate::deploying::partitions::dump_pattern;
+use crate::harness::fixture::{copy_to_billing, recipe, url_as};
 
 const GRANT_TO_BACKUP: &str =
     "GRANT USAGE ON SCHEMA billing TO backup; GRANT SELECT ON ALL TABLES IN SCHEMA billing TO backup";
@@ -37,7 +37,7 @@ async fn a_tenants_messages_repeat_after_a_restore_unless_the_dump_has_the_new_s
     assert_eq!(send(&service.start("public").await.unwrap(), "new").await, [Outcome::Processed(10)]);
 
     let url = url_as("backup", service.database.url());
-    let old_tables = pages_pattern();
+    let old_tables = dump_pattern();
     let new_tables = old_tables.replace("public", "billing");
     let by_table = vec!["-t", "wallets", "-t", &old_tables];
     let dumps = [(by_table, ["-t", &new_tables]), (vec!["-n", "public"], ["-n", "billing"])];
@@ -95,9 +95,8 @@ async fn a_start_after_a_restore_of_tables_warns_until_the_service_may_use_the_n
     assert_eq!(send(&pool, "in the old tables").await, [Outcome::Processed(15)]);
     pool.close().await;
 
-    // Steps 4 to 6 of the repair that the warning names.
-    let merge = recipe("operating", "New tables hide the old ones", 2).replace("billing.credit", "wallets.credit");
-    copy.run("postgres", &merge);
+    // The repair that the warning names.
+    copy.run("postgres", &copy_to_billing("wallets.credit"));
     copy.run("postgres", "GRANT USAGE ON SCHEMA billing TO app");
     log::start();
     let pool = copy.start("public").await.unwrap();
@@ -115,7 +114,7 @@ async fn a_pattern_without_a_schema_matches_only_in_the_search_path() {
     service.run("postgres", "ALTER ROLE backup SET search_path = billing");
 
     let url = url_as("backup", service.database.url());
-    for (pattern, has_public) in [("processed_messages*", false), (&pages_pattern(), true)] {
+    for (pattern, has_public) in [("processed_messages*", false), (&dump_pattern(), true)] {
         let dump = pg_dump(&url, &["-t", pattern]).unwrap();
         assert_eq!(dump.contains("COPY public.processed_messages"), has_public, "{pattern}");
     }

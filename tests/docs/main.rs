@@ -23,11 +23,12 @@ mod guarantees;
 mod harness;
 mod http;
 mod keys;
+mod model;
 mod observability;
-mod operating;
 mod ordering;
 mod readme;
 mod reference;
+mod runbook;
 mod services;
 mod tenants;
 #[expect(unused_imports, reason = "`use my_service as _` is exempt only if it names a dependency, not an alias")]

@@ -1,10 +1,11 @@
-//! The steps for changing a key or a sender.
+//! The steps for claiming both keys.
 
-use idempotent_runtime::{Error, Outcome, Template, UnixSeconds, idempotent, purge, replay};
+use idempotent_runtime::{Error, Outcome, Template, UnixSeconds, dead_letter, idempotent, purge, replay};
 use sqlx::PgTransaction;
 
-use super::{OrderPaid, PROCESSED, assert_expired, claim, days_ago, order_paid, pay_by_new_key, run};
-use crate::harness::fixture::{Fixture, recipe};
+use super::{OrderPaid, PROCESSED, assert_expired, claim, days_ago, order_paid, run};
+use crate::harness::fixture::Fixture;
+use crate::runbook::listings::delete_claim;
 
 #[tokio::test]
 async fn claiming_both_keys_lets_old_and_new_instances_run_together() {
@@ -12,7 +13,7 @@ async fn claiming_both_keys_lets_old_and_new_instances_run_together() {
     let event = |source: &str, id: &str| OrderPaid { source: source.to_owned(), id: id.to_owned(), cents: 500 };
     let old_instance = async |source, id| run(&db.app, claim("billing.orders", id).sender(source)).await.unwrap();
     let both_keys = async |source, id| order_paid(&db.app, &event(source, id)).await.unwrap();
-    let after_step_3 = async |source, id| run(&db.app, claim("billing.orders-v2", (source, id))).await.unwrap();
+    let after_step_4 = async |source, id| run(&db.app, claim("billing.orders-v2", (source, id))).await.unwrap();
 
     assert_eq!(old_instance("web", "evt_1").await, PROCESSED);
     assert_eq!(both_keys("web", "evt_1").await, Outcome::Processed(Outcome::Duplicate));
@@ -21,19 +22,15 @@ async fn claiming_both_keys_lets_old_and_new_instances_run_together() {
     assert_eq!(both_keys("till", "evt_1").await, Outcome::Duplicate);
     assert_eq!(db.count("payments").await, 1);
 
-    assert_eq!(after_step_3("till", "evt_1").await, Outcome::Duplicate);
-    assert_eq!(after_step_3("till", "evt_2").await, PROCESSED);
+    assert_eq!(after_step_4("till", "evt_1").await, Outcome::Duplicate);
+    assert_eq!(after_step_4("till", "evt_2").await, PROCESSED);
 }
 
 #[tokio::test]
 async fn a_message_runs_again_only_once_both_claims_are_deleted() {
     let db = Fixture::new().await;
     let event = OrderPaid { source: "web".to_owned(), id: "evt_1".to_owned(), cents: 500 };
-    let delete = async |consumer, sender, key| {
-        let statement = recipe("operating", "A processed message has to run again", 1);
-        let statement = statement.replace("billing.grant_credit", consumer).replace("stripe", sender);
-        db.execute(&statement.replace("evt_123", key)).await;
-    };
+    let delete = async |consumer, sender, key| db.execute(&delete_claim(consumer, sender, key)).await;
     order_paid(&db.app, &event).await.unwrap();
 
     delete("billing.orders", "web", "evt_1").await;
@@ -43,6 +40,47 @@ async fn a_message_runs_again_only_once_both_claims_are_deleted() {
 
     delete("billing.orders-v2", "", "web:evt_1").await;
     assert_eq!(order_paid(&db.app, &event).await.unwrap(), Outcome::Processed(Outcome::Duplicate));
+}
+
+#[idempotent(
+    consumer = "api.v2",
+    key = "{key}",
+    sender = "{account}",
+    fingerprint = "{uri}:{body}",
+    retention = "1d",
+    replay
+)]
+async fn pay_by_new_key(
+    tx: &mut PgTransaction<'_>,
+    account: i64,
+    key: &str,
+    old_key: &str,
+    uri: &str,
+    body: &[u8],
+) -> sqlx::Result<Option<i64>> {
+    pay_by_old_key(tx, account, old_key, uri, body).await.map(Outcome::value)
+}
+
+/// The HTTP page's handler after step 1, with a body that is only the amount.
+#[idempotent(
+    consumer = "api.create_payment",
+    key = "{key}",
+    sender = "{account}",
+    fingerprint = "{uri}:{body}",
+    retention = "1d",
+    replay,
+    join
+)]
+async fn pay_by_old_key(
+    tx: &mut PgTransaction<'_>,
+    account: i64,
+    key: &str,
+    uri: &str,
+    body: &[u8],
+) -> sqlx::Result<i64> {
+    let insert = "INSERT INTO payments (account, cents) VALUES ($1, $2) RETURNING id";
+    let cents: i64 = serde_json::from_slice(body).map_err(dead_letter)?;
+    sqlx::query_scalar(insert).bind(account).bind(cents).fetch_one(&mut **tx).await
 }
 
 #[tokio::test]
@@ -69,7 +107,7 @@ async fn a_response_is_replayed_at_every_step_of_a_key_change() {
             assert!(both_keys(header, b"900").await.is_err_and(is_mismatch), "{header}");
         }
         assert_eq!(one_key("api.create_payment", header, b"500").await.unwrap(), Outcome::Replayed(id));
-        // After step 3, the handler returns the value without an `Option`.
+        // After step 4, the handler returns the value without an `Option`.
         assert_eq!(one_key("api.v2", header.trim_matches('"'), b"500").await.unwrap(), Outcome::Replayed(id));
     }
 
@@ -86,14 +124,14 @@ async fn the_new_claim_lasts_as_long_as_the_old_one() {
     let event = OrderPaid { source: "web".to_owned(), id: "evt_1".to_owned(), cents: 500 };
     order_paid(&db.app, &event).await.unwrap();
 
-    // Step 3 has deleted the old handler, and the retry comes on the last day.
+    // Step 4 has deleted the old handler, and the retry comes on the last day.
     db.execute("UPDATE processed_messages SET expires_at = expires_at - interval '29 days'").await;
     assert_eq!(purge(&db.app).await.unwrap(), 0);
     assert_eq!(run(&db.app, claim("billing.orders-v2", ("web", "evt_1"))).await.unwrap(), Outcome::Duplicate);
 }
 
 #[tokio::test]
-async fn a_payment_of_the_http_pages_handler_is_replayed_after_step_1() {
+async fn a_payment_of_the_http_pages_handler_is_replayed_after_step_2() {
     const BODY: &[u8] = br#"{"cents":500}"#;
     let db = Fixture::new().await;
     let id = crate::http::pay(&db.app, "k", BODY).await.value();
@@ -124,31 +162,4 @@ async fn with_occurred_at_on_both_only_a_message_beyond_the_retention_is_rejecte
     assert_eq!(dated(&db.app, "late", days_ago(8)).await.unwrap(), Outcome::Processed(PROCESSED));
     assert_expired(dated(&db.app, "purged", days_ago(31)).await);
     assert_eq!(db.count("payments").await, 1);
-}
-
-#[idempotent(
-    consumer = "ledger.new",
-    key = "v2:{id}",
-    sequence(entity = "{account}", number = "n", consecutive_from = 1)
-)]
-async fn numbered(tx: &mut PgTransaction<'_>, id: &str, account: i64, n: i64) -> sqlx::Result<Outcome<()>> {
-    numbered_by_old_key(tx, id).await
-}
-
-#[idempotent(consumer = "ledger.old", key = "{id}", join)]
-async fn numbered_by_old_key(tx: &mut PgTransaction<'_>, id: &str) -> sqlx::Result<()> {
-    sqlx::query("INSERT INTO payments (cents) VALUES (1)").execute(&mut **tx).await.map(drop)
-}
-
-/// On the old handler, the sequence would never see the number of an event that the new key skips.
-#[tokio::test]
-async fn a_moved_sequence_keeps_its_position_and_passes_repeated_events() {
-    let db = Fixture::new().await;
-    run(&db.app, claim("ledger.old", "a").sequence(7, 1).consecutive_from(1)).await.unwrap();
-    db.execute("UPDATE processed_messages_positions SET consumer = 'ledger.new' WHERE consumer = 'ledger.old'").await;
-
-    for (id, number, payments) in [("a", 1, 0), ("a", 2, 0), ("b", 3, 1), ("b", 4, 1), ("c", 5, 2)] {
-        numbered(&db.app, id, 7, number).await.unwrap();
-        assert_eq!(db.count("payments").await, payments, "{id} as number {number}");
-    }
 }

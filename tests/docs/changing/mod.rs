@@ -1,32 +1,25 @@
 //! The edits and recipes of the page on changing a deployed handler.
 //!
 //! A program cannot have two versions of one handler, so a `Claim` stands in for the version that is not on the page.
-//! Only `releases` builds each version as a program.
+//! Only `releases` builds each version as a program. `crate::model` tests "Stop and convert" as a whole.
 
-mod add_sequence;
-mod finer_key;
 mod forever;
 mod key_change;
-mod late_payments;
-mod missing_claims;
-mod missing_sender;
 mod numeric_column;
 mod overlapping;
-mod rebuild;
+mod raised_retention;
 mod releases;
 mod removed_name;
 mod replay_without_sender;
 mod second_tenant;
-mod sequence;
 mod shared_key;
 mod shared_name;
 mod split;
-mod wrong_key;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use idempotent_runtime::{
-    Claim, Database, Disposition, Error, Template, Ties, UnixMillis, deliver, migrate, purge, replay, testing,
+    Claim, Database, Error, Template, Ties, UnixMillis, UnixSeconds, deliver, migrate, purge, replay, testing,
 };
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Executor, Pool};
@@ -35,9 +28,15 @@ use crate::harness::fixture::{Fixture, page, recipe};
 
 include_page!("changing");
 
-#[idempotent(consumer = "billing.grant_credit", key = "{id}")]
-async fn credit_account(tx: &mut PgTransaction<'_>, id: &str, cents: i64) -> sqlx::Result<()> {
-    sqlx::query("INSERT INTO payments (cents) VALUES ($1)").bind(cents).execute(&mut **tx).await?;
+pub(crate) struct Credit {
+    pub(crate) id: String,
+    pub(crate) cents: i64,
+}
+
+/// The handler of both this page's and the runbook's examples, after its function was renamed.
+#[idempotent(consumer = "billing.grant_credit", key = "{event.id}", sender = "stripe")]
+pub(crate) async fn credit_account(tx: &mut PgTransaction<'_>, event: &Credit) -> sqlx::Result<()> {
+    sqlx::query("INSERT INTO payments (cents) VALUES ($1)").bind(event.cents).execute(&mut **tx).await?;
     Ok(())
 }
 
@@ -76,30 +75,23 @@ fn the_three_handlers_above_have_the_pages_options() {
     }
 }
 
-/// Stands for the HTTP page's function, with a body that is only the amount.
-async fn insert_payment(tx: &mut PgTransaction<'_>, account: i64, body: &[u8]) -> sqlx::Result<i64> {
-    let insert = "INSERT INTO payments (account, cents) VALUES ($1, $2) RETURNING id";
-    let cents: i64 = serde_json::from_slice(body).map_err(dead_letter)?;
-    sqlx::query_scalar(insert).bind(account).bind(cents).fetch_one(&mut **tx).await
-}
-
-const PROCESSED: Outcome<()> = Outcome::Processed(());
-const DAY: u64 = 24 * 60 * 60;
+pub(crate) const PROCESSED: Outcome<()> = Outcome::Processed(());
+pub(crate) const DAY: u64 = 24 * 60 * 60;
 const WEEK: Duration = Duration::from_secs(7 * DAY);
 
 /// How many deliveries of one message overlap.
 const COPIES: usize = 8;
 
-async fn run<DB: Database>(pool: &Pool<DB>, claim: Claim) -> sqlx::Result<Outcome<()>> {
+pub(crate) async fn run<DB: Database>(pool: &Pool<DB>, claim: Claim) -> sqlx::Result<Outcome<()>> {
     deliver(pool, &claim, async |_| Ok(())).await
 }
 
 /// Builds a claim that is kept for a week.
-fn claim(consumer: &'static str, key: impl idempotent_runtime::KeyPart) -> Claim {
+pub(crate) fn claim(consumer: &'static str, key: impl idempotent_runtime::KeyPart) -> Claim {
     Claim::new(consumer, key).unwrap().retention(WEEK)
 }
 
-fn days_ago(days: u64) -> UnixSeconds {
+pub(crate) fn days_ago(days: u64) -> UnixSeconds {
     let time = SystemTime::now() - Duration::from_secs(days * DAY);
     UnixSeconds(time.duration_since(UNIX_EPOCH).unwrap().as_secs().cast_signed())
 }
@@ -113,33 +105,27 @@ fn assert_expired<T: std::fmt::Debug>(result: sqlx::Result<T>) {
 
 /// The page's SQL blocks.
 struct Recipes {
-    delete_joined_claims: String,
-    move_before_skipped: String,
-    delete_claims: String,
-    move_back: String,
     replace_sender: String,
-    convert_numbers: String,
-    delete_positions: String,
     convert_entities: String,
+    convert_numbers: String,
+    delete_claims: String,
+    delete_positions: String,
     extend_on_servers: String,
     extend_on_sqlite: String,
-    reset: String,
 }
 
 impl Recipes {
     fn read() -> Self {
+        let deletes = recipe("changing", "Rebuild the rows", 0);
+        let (delete_claims, delete_positions) = deletes.split_once(';').unwrap();
         Self {
-            delete_joined_claims: recipe("changing", "Correct a wrong key", 0),
-            move_before_skipped: recipe("changing", "Correct a wrong key", 1),
-            delete_claims: recipe("changing", "Correct a wrong key", 2),
-            move_back: recipe("changing", "Correct a wrong key", 3),
-            replace_sender: recipe("changing", "Add a second tenant", 0),
-            convert_numbers: recipe("changing", "Change the type of a number", 0),
-            delete_positions: recipe("changing", "Replace a timestamp with a version", 0),
-            convert_entities: recipe("changing", "Change an entity", 0),
+            replace_sender: recipe("changing", "Rewrite the rows", 0),
+            convert_entities: recipe("changing", "Rewrite the rows", 1),
+            convert_numbers: recipe("changing", "Rewrite the rows", 2),
+            delete_claims: delete_claims.to_owned(),
+            delete_positions: delete_positions.to_owned(),
             extend_on_servers: recipe("changing", "Raise the retention", 0),
             extend_on_sqlite: recipe("changing", "Raise the retention", 1),
-            reset: recipe("changing", "Rebuild a projection", 0),
         }
     }
 }
@@ -171,6 +157,9 @@ async fn the_table_says_what_happens_to_earlier_messages() {
         ("the key's template", message(), claim("shop", template("order:{id}")), "processed"),
         ("a sender", message(), message().sender("stripe"), "processed"),
         ("a sequence for the key", message(), ordered("a"), "processed"),
+        ("a key beside the sequence", ordered("a"), message().sequence("a", 2000).ties(Ties::Skip), "stale"),
+        ("a key for the sequence", ordered("a"), message(), "processed"),
+        ("ties that run", ordered("a"), message().sequence("a", 2000).ties(Ties::Run), "processed"),
         ("another timestamp", at(UnixSeconds(2)), at_millis, "stale"),
         ("an older timestamp for an integer", ordered("a"), at(UnixSeconds(1000)), "processed"),
         ("a newer integer for a timestamp", at(UnixSeconds(1000)), ordered("a"), "stale"),
@@ -193,8 +182,9 @@ async fn the_table_says_what_happens_to_earlier_messages() {
 #[tokio::test]
 async fn a_renamed_function_and_a_converted_field_find_their_claims() {
     let db = Fixture::new().await;
-    run(&db.app, claim("billing.grant_credit", "evt_1")).await.unwrap();
-    assert_eq!(credit_account(&db.app, "evt_1", 500).await.unwrap(), Outcome::Duplicate);
+    run(&db.app, claim("billing.grant_credit", "evt_1").sender("stripe")).await.unwrap();
+    let event = Credit { id: "evt_1".to_owned(), cents: 500 };
+    assert_eq!(credit_account(&db.app, &event).await.unwrap(), Outcome::Duplicate);
 
     run(&db.app, claim("billing.records", "evt_1")).await.unwrap();
     let deliver = async |id: &[u8]| on_record(&db.app, &Record { id: id.to_vec(), cents: 500 }).await;
@@ -212,8 +202,9 @@ async fn a_renamed_function_and_a_converted_field_find_their_claims() {
 async fn an_integer_number_keeps_old_and_new_instances_in_one_order() {
     let db = Fixture::new().await;
     let start = days_ago(1).0;
-    let old_instance =
-        async |second: i64| run(&db.app, claim("shop.orders", second).sequence("7", start + second)).await.unwrap();
+    let old_instance = async |second: i64| {
+        run(&db.app, claim("shop.orders", second).sequence("7", start + second).ties(Ties::Skip)).await.unwrap()
+    };
     let new_instance = async |second: i64| {
         let created = UnixSeconds(start + second);
         let event = OrderChanged { id: second.to_string(), order: "7".to_owned(), created, status: "paid".to_owned() };
@@ -271,32 +262,6 @@ async fn a_prefix_keeps_a_replaced_parameter_from_rejecting_retries() {
 }
 
 #[tokio::test]
-async fn a_raised_retention_reruns_a_purged_event_unless_the_body_rejects_it() {
-    let db = Fixture::new().await;
-    let with_7_days = |id: &str, age| claim("billing.refunds", id).occurred_at(days_ago(age));
-    // The first event was processed ten days ago and purged, which leaves no row. The second still has its claim.
-    assert_expired(run(&db.app, with_7_days("purged", 10)).await);
-    assert_eq!(run(&db.app, with_7_days("kept", 6)).await.unwrap(), PROCESSED);
-
-    db.execute(&Recipes::read().extend_on_servers).await;
-    let deliver = async |id: &str, age| {
-        refund(&db.app, &Refund { id: id.to_owned(), created: days_ago(age), cents: 500 }, days_ago(7)).await
-    };
-    assert_eq!(Disposition::of(&deliver("purged", 10).await.unwrap_err()), Disposition::DeadLetter);
-    assert_eq!(deliver("new", 6).await.unwrap(), PROCESSED);
-    assert_expired(deliver("ancient", 31).await);
-
-    // Twenty days later.
-    db.execute("UPDATE processed_messages SET expires_at = expires_at - interval '20 days'").await;
-    assert_eq!(purge(&db.app).await.unwrap(), 0);
-    assert_eq!(deliver("kept", 26).await.unwrap(), Outcome::Duplicate);
-    assert_eq!(db.count("payments").await, 1);
-
-    let without_the_check = with_7_days("purged", 10).retention(Duration::from_secs(30 * DAY));
-    assert_eq!(run(&db.app, without_the_check).await.unwrap(), PROCESSED);
-}
-
-#[tokio::test]
 async fn the_sql_works_on_postgres() {
     check_sql::<sqlx::Postgres>(servers::Database::postgres().await, &Recipes::read().extend_on_servers).await;
 }
@@ -319,8 +284,8 @@ where
     let pool = Pool::<DB>::connect(database.url()).await.unwrap();
     migrate(&pool).await.unwrap();
     let recipes = Recipes::read();
-    for consumer in ["other", "shop.orders", "reports.balances"] {
-        run(&pool, claim(consumer, 1).sequence("7", 2000)).await.unwrap();
+    for consumer in ["other", "shop.orders", "shop.fulfil", "reports.balances"] {
+        run(&pool, claim(consumer, 1).sequence("7", 2000).ties(Ties::Skip)).await.unwrap();
     }
 
     // As an upgrade from format 1 leaves it.
@@ -339,31 +304,18 @@ where
     execute(&pool, extend).await;
     servers::eventually("the other claim is purged", async || purge(&pool).await.unwrap() > 0).await;
 
-    for number in [3, 5, 6] {
-        let invoice = claim("shop.invoice", format!("evt_{number}")).sender("storefront").sequence("7", number);
-        run(&pool, invoice).await.unwrap();
-    }
-    execute(&pool, &recipes.delete_joined_claims).await;
-    execute(&pool, &recipes.move_before_skipped).await;
-
-    run(&pool, claim("shop.fulfil", 1).sender("storefront").sequence("7", 8)).await.unwrap();
     execute(&pool, &recipes.delete_claims).await;
-    execute(&pool, &recipes.move_back).await;
-
-    run(&pool, Claim::in_sequence("ledger.book", "7", UnixSeconds(2000)).unwrap().ties(Ties::Skip)).await.unwrap();
     execute(&pool, &recipes.delete_positions).await;
 
     execute(&pool, "CREATE TABLE accounts (id int)").await;
-    let deletes: String = recipes.reset.lines().filter(|line| line.contains("DELETE")).collect();
+    let reset = recipe("runbook", "Rebuild a projection", 0);
+    let deletes: String = reset.lines().filter(|line| line.contains("DELETE")).collect();
     execute(&pool, &format!("BEGIN; {deletes} COMMIT")).await;
     let expected = "\
         claim consumer=billing.refunds key=due\n\
         claim consumer=other key=1\n\
-        claim consumer=shop.invoice sender=storefront key=evt_3\n\
         claim consumer=shop.orders key=1\n\
         position consumer=other entity=7 number=2000\n\
-        position consumer=shop.fulfil sender=storefront entity=7 number=2\n\
-        position consumer=shop.invoice sender=storefront entity=7 number=3\n\
         position consumer=shop.orders entity=order:7 number=2001000000\n";
     assert_eq!(testing::stored(&pool).await.unwrap(), expected);
 }

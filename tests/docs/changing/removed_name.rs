@@ -26,7 +26,7 @@ async fn send_fax(_tx: &mut PgTransaction<'_>, id: i64) -> sqlx::Result<()> {
     Ok(())
 }
 
-/// This is also where "Change a key or a sender" ends.
+/// This is also where "Claim both keys" ends.
 #[tokio::test]
 async fn a_handler_can_be_added_after_a_removal() {
     let db = Fixture::new().await;
@@ -61,7 +61,7 @@ async fn handlers_that_shared_a_name_start_under_their_new_ones() {
     deployed_before(&db, SHARED, None, &["corrected.mail", "corrected.stock"]).await;
     run(&db.app, claim(SHARED, 1)).await.unwrap();
 
-    // Steps 3 and 4 of "Correct a wrong key". Only the mail was sent.
+    // The claims are rebuilt. Only the mail was sent.
     db.execute(&Recipes::read().delete_claims.replace("shop.fulfil", SHARED)).await;
     run(&db.app, claim("corrected.mail", 1)).await.unwrap();
 
@@ -85,7 +85,7 @@ async fn a_renamed_handler_starts_after_the_runbooks_repair() {
     deployed_before(&db, OLD, Some("tests-docs.unstated"), &[NEW]).await;
     run(&db.app, claim(OLD, 1)).await.unwrap();
 
-    let copy = recipe("operating", "A handler was renamed", 1);
+    let copy = recipe("runbook", "A handler was renamed", 0);
     db.execute(&copy.replace("billing.grant_credit", OLD).replace("billing.credit", NEW)).await;
     migrate(&db.app).await.unwrap();
     assert_eq!(after_rename(&db.app, 1).await.unwrap(), Outcome::Duplicate);

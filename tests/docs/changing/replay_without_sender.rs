@@ -5,6 +5,7 @@ use idempotent_runtime::{Claim, idempotent, replay, replay_batch};
 use sqlx::PgTransaction;
 
 use super::Recipes;
+use crate::adopting::imports;
 use crate::harness::fixture::Fixture;
 
 const ACME: i64 = 1;
@@ -77,14 +78,14 @@ async fn a_deployed_handler_whose_clients_share_a_key_takes_the_steps_for_a_wron
     assert_eq!(without_sender(&db, GLOBEX, "order-2").await, Processed(2));
     assert_eq!(without_sender(&db, GLOBEX, "order-1").await, Replayed(1));
 
-    // Steps 3 and 4.
+    // The claims are rebuilt.
     db.execute(&Recipes::read().delete_claims.replace("shop.fulfil", "clients.order")).await;
     let history: Vec<(String, String, i64)> =
         sqlx::query_as("SELECT tenant, order_id, id FROM invoices").fetch_all(&db.app).await.unwrap();
     let claims = history.iter().map(|(account, key, _)| Ok(Claim::new("clients.order", key)?.sender(account)));
     replay_batch(&db.app, claims, async |_, index| Ok::<_, sqlx::Error>(history[index].2)).await.unwrap();
 
-    // Step 7 runs the request that was skipped.
+    // The request that was skipped is rerun.
     assert_eq!(with_sender(&db.app, GLOBEX, "order-1").await.unwrap(), Processed(3));
     for (account, key, receipt) in [(ACME, "order-1", 1), (GLOBEX, "order-2", 2), (GLOBEX, "order-1", 3)] {
         assert_eq!(with_sender(&db.app, account, key).await.unwrap(), Replayed(receipt));
@@ -99,4 +100,25 @@ async fn a_deployed_handler_with_one_client_so_far_moves_its_claims_before_the_s
     db.execute(&Recipes::read().replace_sender.replace("shop.fulfil", "clients.order").replace("acme", "1")).await;
     assert_eq!(with_sender(&db.app, ACME, "order-1").await.unwrap(), Replayed(1));
     assert_eq!(with_sender(&db.app, GLOBEX, "order-1").await.unwrap(), Processed(2));
+}
+
+#[tokio::test]
+async fn a_sender_without_braces_with_replay() {
+    for accounts in [[1, 2, 1, 2], [2, 1, 2, 1]] {
+        let db = imports::database().await;
+        let old_version = async |account: i64| {
+            let claim = Claim::new("shop.pay", "k").unwrap().sender("account");
+            let pay = async |tx: &mut PgTransaction<'_>| imports::pay_and_save(tx, account, "k").await;
+            replay(&db.app, &claim, pay).await.unwrap().value().unwrap()
+        };
+        let first = old_version(1).await;
+        assert_eq!(old_version(2).await, first);
+
+        db.execute(&Recipes::read().delete_claims.replace("shop.fulfil", "shop.pay")).await;
+        imports::responses(&db.app).await;
+        for account in accounts {
+            assert_eq!(imports::pay(&db.app, account, "k").await == first, account == 1);
+        }
+        assert_eq!((db.count("payments WHERE account = 1").await, db.count("payments").await), (1, 2));
+    }
 }

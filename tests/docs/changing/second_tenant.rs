@@ -1,6 +1,6 @@
-//! The steps for adding a second tenant.
+//! Adding a second tenant keeps the first one's responses and fingerprints, which the model does not have.
 
-use idempotent_runtime::{Claim, Database, Error, Outcome, Template, migrate, testing};
+use idempotent_runtime::{Claim, Database, Error, Outcome, Template, Ties, migrate, testing};
 use sqlx::{Executor, Pool};
 
 use super::overlapping::{assert_runs_once, assert_skipped};
@@ -9,7 +9,7 @@ use crate::harness::fixture::Fixture;
 
 /// Returns the claim for a version of order 7, without a sender.
 fn event(version: i64) -> Claim {
-    claim("shop.fulfil", format!("evt_{version}")).sequence(7, version).fingerprint("content")
+    claim("shop.fulfil", format!("evt_{version}")).sequence(7, version).ties(Ties::Skip).fingerprint("content")
 }
 
 async fn check_steps<DB: Database>(database: servers::Database)
@@ -21,7 +21,7 @@ where
     for version in [1, 3] {
         assert_runs_once(&pool, event(version), 100 + version).await;
     }
-    run(&pool, claim("other", "evt_1").sequence(7, 1)).await.unwrap();
+    run(&pool, claim("other", "evt_1").sequence(7, 1).ties(Ties::Skip)).await.unwrap();
 
     let replace_sender = Recipes::read().replace_sender;
     execute(&pool, &replace_sender).await;

@@ -40,7 +40,7 @@ async fn send_with_both_keys(db: &Fixture, outer: Claim, inner: Claim) -> i64 {
     db.count("payments").await - before
 }
 
-/// Takes steps 3 and 4 for a wrong key, for a handler that has applied one message.
+/// Rebuilds the claims of a handler that has applied one message.
 async fn correct_key(db: &Fixture, applied: Claim) {
     db.execute(&Recipes::read().delete_claims).await;
     assert_eq!(run(&db.app, applied).await.unwrap(), PROCESSED);
@@ -52,18 +52,7 @@ async fn claiming_both_keys_loses_an_orders_second_payment() {
     assert_eq!(send(&db, handler("order-7")).await, 1);
 
     assert_eq!(send_with_both_keys(&db, wrapper(("order-7", 2)), handler("order-7")).await, 0);
-    assert_eq!(send(&db, wrapper(("order-7", 2))).await, 0, "a redelivery after step 3");
-}
-
-#[tokio::test]
-async fn the_steps_for_a_wrong_key_run_each_payment_of_an_order_once() {
-    let db = Fixture::new().await;
-    assert_eq!(send(&db, handler("order-7")).await, 1);
-
-    correct_key(&db, handler(("order-7", 1))).await;
-    for (part, payments) in [(2, 1), (1, 0), (2, 0), (3, 1)] {
-        assert_eq!(send(&db, handler(("order-7", part))).await, payments, "part {part}");
-    }
+    assert_eq!(send(&db, wrapper(("order-7", 2))).await, 0, "a redelivery after step 4");
 }
 
 #[tokio::test]
@@ -74,11 +63,11 @@ async fn claiming_both_keys_runs_an_earlier_order_again_for_its_next_event() {
 
     assert_eq!(send_with_both_keys(&db, wrapper("order-7"), handler("evt_3 of order-7")).await, 1);
     db.purge_after_days(8).await;
-    assert_eq!(send(&db, wrapper("order-8")).await, 1, "an event after step 3");
+    assert_eq!(send(&db, wrapper("order-8")).await, 1, "an event after step 4");
 }
 
 #[tokio::test]
-async fn the_steps_for_a_wrong_key_stop_an_earlier_orders_events_for_the_new_retention() {
+async fn a_rebuild_stops_an_earlier_orders_events_for_the_new_retention() {
     for (retention, late_payments) in [(Duration::from_secs(7 * DAY), 1), (CENTURY, 0)] {
         let db = Fixture::new().await;
         assert_eq!(send(&db, handler("evt_1 of order-7")).await, 1);
@@ -90,5 +79,20 @@ async fn the_steps_for_a_wrong_key_stop_an_earlier_orders_events_for_the_new_ret
 
         db.purge_after_days(365).await;
         assert_eq!(send(&db, by_order("order-7")).await, late_payments, "{retention:?}");
+    }
+}
+
+/// Why a rebuild leaves out a refusal if a later message can have the same key.
+#[tokio::test]
+async fn importing_a_refusal_under_a_shared_key_loses_the_next_message() {
+    for (is_imported, payments) in [(false, 1), (true, 0)] {
+        let db = Fixture::new().await;
+        assert_eq!(run(&db.app, handler("evt_1 of order-7")).await.unwrap(), PROCESSED);
+
+        db.execute(&Recipes::read().delete_claims).await;
+        if is_imported {
+            run(&db.app, handler("order-7")).await.unwrap();
+        }
+        assert_eq!(send(&db, handler("order-7")).await, payments);
     }
 }

@@ -37,13 +37,13 @@ where
         assert_eq!(processed(&pool, message, SHARED, &[2, 3]).await, HANDLERS[1].1);
     }
 
-    // Steps 3 to 5.
+    // The rows of both are rebuilt.
     execute(&pool, &Recipes::read().delete_claims).await;
-    execute(&pool, &Recipes::read().delete_positions.replace("ledger.book", SHARED)).await;
+    execute(&pool, &Recipes::read().delete_positions).await;
     for (consumer, applied) in HANDLERS {
         processed(&pool, keyed, consumer, applied).await;
         for id in applied {
-            let store_position = recipe("operating", "Existing entities need positions", 0)
+            let store_position = recipe("adopting", "Positions", 0)
                 .replace("ledger.book", consumer)
                 .replace("ledgers", &format!("(SELECT {id} AS id, 1 AS version) AS applied"));
             execute(&pool, &store_position).await;

@@ -1,6 +1,8 @@
-//! The steps for splitting a handler. It keeps the events of orders, and those of refunds move to a new handler.
+//! A split keeps the responses and fingerprints, which the model does not have.
+//!
+//! The old handler keeps the events of orders, and those of refunds move to a new one.
 
-use idempotent_runtime::{Claim, Database, Error, Outcome, migrate};
+use idempotent_runtime::{Claim, Database, Error, Outcome, Ties, migrate};
 use sqlx::{Executor, Pool};
 
 use super::overlapping::{assert_runs_once, assert_skipped};
@@ -12,17 +14,20 @@ const OLD: &str = "billing.grant_credit";
 const NEW: &str = "billing.credit";
 
 fn event(consumer: &'static str, entity: &str, version: i64) -> Claim {
-    claim(consumer, (entity, version)).sender("stripe").sequence(entity, version).fingerprint("content")
+    claim(consumer, (entity, version))
+        .sender("stripe")
+        .sequence(entity, version)
+        .ties(Ties::Skip)
+        .fingerprint("content")
 }
 
-/// Step 2.
 async fn copy_rows<DB: Database>(pool: &Pool<DB>)
 where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
 {
     let inserts = match DB::NAME {
-        "MySQL" => recipe("operating", "A handler was renamed", 2),
-        _ => recipe("operating", "A handler was renamed", 1),
+        "MySQL" => recipe("runbook", "A handler was renamed", 1),
+        _ => recipe("runbook", "A handler was renamed", 0),
     };
     execute(pool, &inserts).await;
 }
@@ -69,14 +74,7 @@ async fn each_message_runs_once_on_sqlite() {
     check_steps::<sqlx::Sqlite>(servers::Database::sqlite().await).await;
 }
 
-#[tokio::test]
-async fn without_the_copy_a_moved_message_runs_again() {
-    let db = Fixture::new().await;
-    assert_runs_once(&db.app, event(OLD, "refund-7", 1), 101).await;
-    assert_runs_once(&db.app, event(NEW, "refund-7", 1), 201).await;
-}
-
-/// Both handlers get the message, and only the first has succeeded when the second takes over its work.
+/// Why a merge needs a rebuild. Both handlers get the message, and only the first has succeeded when the second takes over its work.
 #[tokio::test]
 async fn in_a_merge_the_copy_skips_work_that_never_ran() {
     let db = Fixture::new().await;

@@ -1,4 +1,4 @@
-//! Each procedure that raises `revision` starts without a refusal, and loses and repeats no message.
+//! Each procedure's release starts without a refusal, and loses and repeats no message.
 
 use idempotent_runtime::Claim;
 
@@ -60,35 +60,39 @@ async fn add_a_second_tenant() {
     }
 }
 
-/// `fulfil` has a `sequence`, which moves to its new handler. `bill` has none, and needs no `revision`.
+/// This is the one procedure here that needs no `revision`.
 #[tokio::test]
-async fn change_a_key() {
-    const NEW_KEY: &str = r#"key = "{event.tenant}:{event.id}""#;
-    let fulfil_v2 = format!(r#"consumer = "shop.fulfil-v2", {NEW_KEY}, {SEQUENCE}"#);
-    let bill_v2 = format!(r#"consumer = "shop.bill-v2", {NEW_KEY}"#);
-    let old = Release::new(&[handler("fulfil", &format!("{KEY}, {SEQUENCE}")), handler("bill", KEY)]);
+async fn claim_both_keys() {
+    const V2: &str = r#"consumer = "shop.fulfil-v2", key = "{event.tenant}:{event.id}""#;
+    let old = fulfil(KEY);
     let both = Release::new(&[
-        handler_with_body("fulfil_by_new_key", &fulfil_v2, "fulfil(tx, event).await.map(drop)"),
-        handler("fulfil", &format!("{KEY}, join, revision = 2")).called_by(""),
-        handler_with_body("bill_by_new_key", &bill_v2, "bill(tx, event).await.map(drop)"),
-        handler("bill", &format!("{KEY}, join")).called_by(""),
+        handler_with_body("fulfil_by_new_key", V2, "fulfil(tx, event).await.map(drop)"),
+        handler("fulfil", &format!(r#"consumer = "shop.fulfil", {KEY}, join"#)).called_by(""),
     ]);
-    let new = Release::new(&[
-        handler("fulfil", &fulfil_v2),
-        handler("bill", &bill_v2),
-        removed("shop.fulfil"),
-        removed("shop.bill"),
-    ]);
+    let new = Release::new(&[handler("fulfil", V2), removed("shop.fulfil")]);
     for site in Site::all().await {
         site.run(&old, &events(2)).await;
-        site.execute(
-            "UPDATE processed_messages_positions SET consumer = 'shop.fulfil-v2' WHERE consumer = 'shop.fulfil'",
-        )
-        .await;
         site.run(&both, &events(3)).await;
-        site.run(&new, &events(4)).await;
-        site.assert_effects("fulfil", &events(4)).await;
-        site.assert_effects("bill", &events(4)).await;
+        site.run(&old, &events(4)).await;
+        site.run(&both, &events(4)).await;
+        site.run(&new, &events(5)).await;
+        site.assert_effects("fulfil", &events(5)).await;
+    }
+}
+
+#[tokio::test]
+async fn change_a_key_beside_a_sequence() {
+    let old = fulfil(&format!("{KEY}, {SEQUENCE}"));
+    let new = fulfil(&format!(r#"key = "{{event.tenant}}:{{event.id}}", {SEQUENCE}, revision = 2"#));
+    for site in Site::all().await {
+        site.run(&old, &events(2)).await;
+        site.execute(&Recipes::read().delete_claims).await;
+        for event in events(2) {
+            site.import(Claim::new("shop.fulfil", (event.tenant, event.id)).unwrap()).await;
+        }
+        site.run(&new, &events(3)).await;
+        site.assert_effects("fulfil", &events(3)).await;
+        assert_eq!(site.count("processed_messages").await, 3);
     }
 }
 
@@ -103,8 +107,7 @@ async fn replace_a_key_with_a_sequence_and_add_it_again() {
     for site in Site::all().await {
         site.run(&keyed, &events(2)).await;
         site.execute("CREATE TABLE ledgers (id integer, version integer); INSERT INTO ledgers VALUES (7, 2)").await;
-        site.execute(&recipe("operating", "Existing entities need positions", 0).replace("ledger.book", "shop.fulfil"))
-            .await;
+        site.execute(&recipe("adopting", "Positions", 0).replace("ledger.book", "shop.fulfil")).await;
         for (release, count) in later.iter().zip(3..) {
             site.run(release, &events(count)).await;
             site.assert_effects("fulfil", &events(count)).await;
@@ -193,7 +196,9 @@ async fn rebuild_a_projection() {
     let rebuilt = with(r#"retention = "7d", revision = 2"#);
     let mut stream = events(3);
     stream[0].created = days_ago(100).0;
-    let reset = Recipes::read().reset.replace("accounts", "effects").replace("reports.balances", "shop.fulfil");
+    let reset = recipe("runbook", "Rebuild a projection", 0)
+        .replace("accounts", "effects")
+        .replace("reports.balances", "shop.fulfil");
     for site in Site::all().await {
         site.run(&usual, &stream[1..2]).await;
         for delete in reset.lines().filter(|line| line.contains("DELETE")) {

@@ -3,7 +3,7 @@
 use idempotent_runtime::{Claim, Outcome, deliver, join};
 use sqlx::PgTransaction;
 
-use super::{OLD, rerun};
+use super::listings::delete_claim;
 use crate::harness::fixture::Fixture;
 
 fn claim(consumer: &'static str) -> Claim {
@@ -34,11 +34,10 @@ async fn outer(db: &Fixture) -> Outcome<()> {
 
 /// Resets and undoes `consumers`, reruns the target amid redeliveries, and returns the handler of each effect.
 async fn effects_after_resetting(consumers: &[&str]) -> Vec<String> {
-    let [_, delete_claim] = rerun::statements();
     let db = Fixture::new().await;
     assert_eq!(outer(&db).await, Outcome::Processed(()));
     for consumer in consumers {
-        db.execute(&delete_claim.replace(OLD, consumer)).await;
+        db.execute(&delete_claim(consumer, "stripe", "evt_123")).await;
         db.execute(&format!("DELETE FROM invoices WHERE order_id = '{consumer}'")).await;
     }
 

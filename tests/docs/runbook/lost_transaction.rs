@@ -1,18 +1,15 @@
-//! The steps after a `TransactionLost` that is a dead letter.
+//! The repair of a `TransactionLost` that is a dead letter, after each way in which a transaction can end early.
 //!
 //! Message 4 has run, message 5 is the dead letter, and message 6 may have arrived since. The steps must end with the
-//! effects that the three would have had without the fault.
-
-use std::time::Duration;
+//! effects that the three would have had without the fault. Of two messages with one key, either may have its effect.
 
 use futures_util::FutureExt as _;
 use idempotent_runtime::{
-    Claim, Database, Disposition, Error, deliver, deliver_batch, join, migrate, per_message, purge,
+    Claim, Database, Disposition, Error, Ties, deliver, deliver_batch, join, migrate, per_message, position_of, purge,
 };
 use sqlx::{AssertSqlSafe, ColumnIndex, Connection as _, Decode, Executor, Pool, Row as _, Transaction, Type};
 
-use super::{OLD, rerun};
-use crate::harness::fixture::recipe;
+use super::listings::{Position, delete_claim, store_claim};
 
 /// A handler's options.
 #[derive(Clone, Copy, Debug)]
@@ -36,10 +33,18 @@ impl Kind {
             Self::RepeatsNumber if message == 5 => numbered(4),
             Self::Key | Self::SharesKeyWith(_) => keyed(message),
             Self::Sequence | Self::RepeatsNumber => numbered(message),
-            Self::KeyAndSequence => keyed(message).sequence("order-7", message),
+            Self::KeyAndSequence => keyed(message).sequence("order-7", message).ties(Ties::Skip),
             Self::Consecutive => numbered(message).consecutive_from(4),
         };
         claim.sender("stripe")
+    }
+
+    fn key(self, message: i64) -> Option<String> {
+        self.claim("any", message).stored_key().ok().map(str::to_owned)
+    }
+
+    fn has_sequence(self) -> bool {
+        !matches!(self, Self::Key | Self::SharesKeyWith(_))
     }
 }
 
@@ -54,13 +59,15 @@ enum Call {
     Between,
 }
 
-/// Why the messages must not be rerun, so that the dead letter is settled by hand.
+/// Why the messages must not be rerun, so that the dead letter is settled.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Obstacle {
     /// The write `a` is a job, which a worker has turned into a mail.
     JobHasRun,
     /// Nobody can redeliver message 6.
     LaterMessageIsGone,
+    /// Message 4 has the same number, and ties are skipped.
+    EqualNumber,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -80,7 +87,7 @@ struct Case {
     inner: Kind,
     fault: Fault,
     /// The messages that arrive before the repair.
-    undone: &'static [i64],
+    arrivals: &'static [i64],
     is_purged: bool,
     obstacle: Option<Obstacle>,
 }
@@ -90,18 +97,20 @@ const COMMITTED: Case = Case {
     outer: Kind::KeyAndSequence,
     inner: Kind::Key,
     fault: Fault::Outer("COMMIT"),
-    undone: &[5],
+    arrivals: &[5],
     is_purged: false,
     obstacle: None,
 };
 const SHIPPED_LATER: Case = Case { call: Call::Between, is_purged: true, ..COMMITTED };
-const SHARED_KEY: Case = Case { outer: Kind::SharesKeyWith(6), fault: Fault::RolledBack, undone: &[5, 6], ..COMMITTED };
+const SHARED_KEY: Case =
+    Case { outer: Kind::SharesKeyWith(6), fault: Fault::RolledBack, arrivals: &[5, 6], ..COMMITTED };
 const EARLIER_CLAIM_PURGED: Case = Case { inner: Kind::SharesKeyWith(4), is_purged: true, ..COMMITTED };
 const MAILED: Case = Case { obstacle: Some(Obstacle::JobHasRun), ..COMMITTED };
-const GONE: Case = Case { obstacle: Some(Obstacle::LaterMessageIsGone), undone: &[5, 6], ..COMMITTED };
+const GONE: Case = Case { obstacle: Some(Obstacle::LaterMessageIsGone), arrivals: &[5, 6], ..COMMITTED };
+const TIED: Case = Case { obstacle: Some(Obstacle::EqualNumber), inner: Kind::RepeatsNumber, ..COMMITTED };
 
 fn cases(database: &str) -> Vec<Case> {
-    use Kind::{Consecutive, Key, KeyAndSequence, RepeatsNumber, Sequence, SharesKeyWith};
+    use Kind::{Consecutive, Key, KeyAndSequence, Sequence, SharesKeyWith};
 
     let mut faults = vec![
         (Call::Single, Fault::Outer("COMMIT")),
@@ -133,14 +142,14 @@ fn cases(database: &str) -> Vec<Case> {
     ];
 
     let mut cases = vec![EARLIER_CLAIM_PURGED, MAILED, GONE];
-    for undone in [&[5][..], &[5, 6]] {
+    for arrivals in [&[5][..], &[5, 6]] {
         for &(call, fault) in &faults {
             for (outer, inner) in handlers {
-                let case = Case { call, outer, inner, fault, undone, ..COMMITTED };
+                let case = Case { call, outer, inner, fault, arrivals, ..COMMITTED };
                 cases.extend([case, Case { is_purged: true, ..case }]);
             }
         }
-        cases.extend([SharesKeyWith(4), RepeatsNumber].map(|inner| Case { inner, undone, ..COMMITTED }));
+        cases.extend([Case { inner: SharesKeyWith(4), arrivals, ..COMMITTED }, Case { arrivals, ..TIED }]);
     }
     cases
 }
@@ -148,14 +157,12 @@ fn cases(database: &str) -> Vec<Case> {
 /// A departure from the steps.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Mistake {
+    StoreNoClaims,
     LeavePositions,
     KeepInnerHandler,
-    DeleteEarlierClaim,
-    MoveBelowEarlierMessage,
+    DeleteSharedClaim,
     SkipUnreachedHandler,
     RepeatFinishedHandler,
-    KeepLaterMessage,
-    LeavePurgedClaim,
     RerunAnyway,
 }
 
@@ -163,12 +170,12 @@ enum Mistake {
 const MISTAKES: [(Mistake, Case, usize, &str); 10] = [
     (Mistake::LeavePositions, Case { is_purged: true, ..COMMITTED }, 5, ""),
     (Mistake::KeepInnerHandler, Case { fault: Fault::RolledBack, ..COMMITTED }, 5, "a b inner-a inner-b"),
-    (Mistake::DeleteEarlierClaim, Case { inner: Kind::SharesKeyWith(4), ..COMMITTED }, 5, ALL_WRITES),
-    (Mistake::MoveBelowEarlierMessage, Case { inner: Kind::RepeatsNumber, ..COMMITTED }, 5, ALL_WRITES),
+    (Mistake::DeleteSharedClaim, Case { inner: Kind::SharesKeyWith(4), ..COMMITTED }, 5, ALL_WRITES),
+    (Mistake::RerunAnyway, TIED, 5, ALL_WRITES),
     (Mistake::SkipUnreachedHandler, SHIPPED_LATER, 5, "a audit b if-new inner-a inner-b"),
     (Mistake::RepeatFinishedHandler, SHIPPED_LATER, 5, "a audit audit b if-new inner-a inner-b ship"),
-    (Mistake::KeepLaterMessage, SHARED_KEY, 6, ALL_WRITES),
-    (Mistake::LeavePurgedClaim, EARLIER_CLAIM_PURGED, 5, ALL_WRITES),
+    (Mistake::DeleteSharedClaim, SHARED_KEY, 5, ALL_WRITES),
+    (Mistake::StoreNoClaims, EARLIER_CLAIM_PURGED, 5, ALL_WRITES),
     (Mistake::RerunAnyway, MAILED, 5, "b if-new inner-a inner-b mail mail"),
     (Mistake::RerunAnyway, GONE, 6, ""),
 ];
@@ -283,8 +290,24 @@ where
         self.pool.fetch_all(AssertSqlSafe(sql)).await.expect(sql)
     }
 
-    async fn import(&self, claim: Claim) {
-        Box::pin(deliver(self.pool, &claim, async |_| Ok::<_, sqlx::Error>(()))).await.unwrap();
+    async fn has_write(&self, message: i64, name: &str) -> bool {
+        !self
+            .execute(&format!("SELECT name FROM effects WHERE message = {message} AND name = '{name}'"))
+            .await
+            .is_empty()
+    }
+
+    /// Returns the handlers of the lost transaction, each with its last write.
+    fn handlers(&self) -> [(&'static str, Kind, &'static str); 3] {
+        [("sibling", Kind::Key, "sibling"), ("outer", self.case.outer, "b"), ("inner", self.case.inner, "inner-b")]
+    }
+
+    async fn store_claims(&self, message: i64) {
+        for (consumer, kind, _) in self.handlers() {
+            if let Some(key) = kind.key(message) {
+                store_claim(self.pool, Claim::new(consumer, key).unwrap().sender("stripe")).await.unwrap();
+            }
+        }
     }
 
     async fn run_jobs(&self) {
@@ -293,49 +316,54 @@ where
         }
     }
 
-    /// Steps 2 to 4.
+    /// The steps for a rerun, up to the delivery.
     async fn undo(&self, mistake: Option<Mistake>) {
-        let move_back = recipe("operating", "A dead letter has to run again", 0);
-        let [_, delete_claim] = rerun::statements();
-        let undone = if mistake == Some(Mistake::KeepLaterMessage) { &[5] } else { self.case.undone };
-        let last = undone.last().unwrap();
-        let undo =
-            format!("DELETE FROM effects WHERE message BETWEEN 5 AND {last} AND name NOT IN ('audit', 'ship', 'mail')");
-        let mut handlers = vec![("outer", self.case.outer), ("sibling", Kind::Key)];
-        self.execute(&format!("{undo} AND name NOT LIKE 'inner%'")).await;
-        if mistake != Some(Mistake::KeepInnerHandler) {
-            self.execute(&undo).await;
-            handlers.push(("inner", self.case.inner));
+        // Message 6 needs a repair only if it shares the transaction, or a sequence.
+        let has_sequence = self.case.outer.has_sequence() || self.case.inner.has_sequence();
+        let undone = if has_sequence || matches!(self.case.call, Call::Batch) { self.case.arrivals } else { &[5] };
+        let mut handlers = self.handlers().to_vec();
+        let mut kept_writes = "name IN ('audit', 'ship', 'mail')".to_owned();
+        if mistake == Some(Mistake::KeepInnerHandler) {
+            handlers.pop();
+            kept_writes += " OR name LIKE 'inner%'";
+        }
+        for &message in undone {
+            if mistake != Some(Mistake::StoreNoClaims) {
+                self.store_claims(message).await;
+            }
+            self.execute(&format!("DELETE FROM effects WHERE message = {message} AND NOT ({kept_writes})")).await;
         }
 
-        for (consumer, kind) in handlers {
-            for &message in undone {
-                let claim = kind.claim(consumer, message);
-                let Ok(key) = claim.stored_key() else { continue };
-                if key != "evt_4" || mistake == Some(Mistake::DeleteEarlierClaim) {
-                    self.execute(&delete_claim.replace(OLD, consumer).replace("evt_123", key)).await;
-                } else if self.case.is_purged && mistake != Some(Mistake::LeavePurgedClaim) {
-                    self.import(claim).await;
+        for (consumer, kind, write) in handlers {
+            for key in undone.iter().filter_map(|&message| kind.key(message)) {
+                let mut is_shared = false;
+                for other in [4, 6] {
+                    is_shared |= kind.key(other).as_ref() == Some(&key) && self.has_write(other, write).await;
+                }
+                if !is_shared || mistake == Some(Mistake::DeleteSharedClaim) {
+                    self.execute(&delete_claim(consumer, "stripe", &key)).await;
                 }
             }
-            let first = if mistake == Some(Mistake::MoveBelowEarlierMessage) { "4" } else { "5" };
-            if mistake != Some(Mistake::LeavePositions) {
-                self.execute(&move_back.replace(OLD, consumer).replace('5', first)).await;
+            if kind.has_sequence() && mistake != Some(Mistake::LeavePositions) {
+                let position = Position { consumer, sender: "stripe", entity: "order-7" };
+                let present = position_of(self.pool, consumer, "stripe", "order-7").await.unwrap();
+                let first = if matches!(kind, Kind::RepeatsNumber) { 4 } else { 5 };
+                self.execute(&position.set(present, first - 1)).await;
             }
         }
     }
 
-    /// Step 5, and the first delivery of message 6 if it had not arrived.
+    /// Delivers message 5, and message 6 if it has no effect. Otherwise its claims may have been purged.
     async fn redeliver(&self, mistake: Option<Mistake>) -> sqlx::Result<()> {
-        let messages: &[i64] = if self.case.obstacle == Some(Obstacle::LaterMessageIsGone) { &[5] } else { &[5, 6] };
+        let is_gone = self.case.obstacle == Some(Obstacle::LaterMessageIsGone);
+        let messages: &[i64] = if is_gone || self.has_write(6, "b").await { &[5] } else { &[5, 6] };
         if !matches!(self.case.call, Call::Between) || mistake == Some(Mistake::RepeatFinishedHandler) {
             return self.send(messages, false).await;
         }
         for &message in messages {
             Box::pin(self.send_one(message, false)).await?;
             for handler in ["audit", "ship"] {
-                let effect = format!("SELECT name FROM effects WHERE message = {message} AND name = '{handler}'");
-                if self.execute(&effect).await.is_empty() && mistake != Some(Mistake::SkipUnreachedHandler) {
+                if !self.has_write(message, handler).await && mistake != Some(Mistake::SkipUnreachedHandler) {
                     Box::pin(self.send_to(handler, message)).await?;
                 }
             }
@@ -343,12 +371,10 @@ where
         Ok(())
     }
 
-    /// Makes sure of the outer handler's write after its early `COMMIT`, and imports the message.
-    async fn settle_by_hand(&self) {
+    /// Only the outer handler's write after its early `COMMIT` can be missing, and the positions have committed.
+    async fn settle(&self) {
+        self.store_claims(5).await;
         self.execute("DELETE FROM effects WHERE message = 5 AND name = 'b'; INSERT INTO effects VALUES (5, 'b')").await;
-        for (consumer, kind) in [("outer", self.case.outer), ("inner", self.case.inner)] {
-            self.import(kind.claim(consumer, 5).retention(Duration::from_hours(36_500 * 24))).await;
-        }
     }
 
     /// Returns the writes of each of the three messages, and empties the tables.
@@ -372,7 +398,7 @@ where
     async fn effects_after_the_steps(&self, mistake: Option<Mistake>) -> Vec<String> {
         let case = format!("{} {:?}", DB::NAME, self.case);
         self.send(&[4], true).await.expect(&case);
-        let error = self.send(self.case.undone, true).await.expect_err(&case);
+        let error = self.send(self.case.arrivals, true).await.expect_err(&case);
         assert!(matches!(Error::find(&error), Some(Error::TransactionLost { .. })), "{case}: {error}");
         assert_eq!(Disposition::of(&error), Disposition::DeadLetter, "{case}: {error}");
         if self.case.is_purged {
@@ -382,7 +408,7 @@ where
         self.run_jobs().await;
 
         if self.case.obstacle.is_some() && mistake != Some(Mistake::RerunAnyway) {
-            self.settle_by_hand().await;
+            self.settle().await;
         } else {
             self.undo(mistake).await;
         }
@@ -397,12 +423,17 @@ where
 
         for case in cases(DB::NAME) {
             let service = Service { pool, case };
-            let expected = service.effects_without_the_fault().await;
-            assert_eq!(service.effects_after_the_steps(None).await, expected, "{} {case:?}", DB::NAME);
+            let mut expected = service.effects_without_the_fault().await;
+            let mut effects = service.effects_after_the_steps(None).await;
+            if [case.outer, case.inner].iter().any(|kind| matches!(kind, Kind::SharesKeyWith(6))) {
+                expected[1..].sort();
+                effects[1..].sort();
+            }
+            assert_eq!(effects, expected, "{} {case:?}", DB::NAME);
         }
         for (mistake, case, message, wrong) in MISTAKES {
             let service = Service { pool, case };
-            assert_ne!(service.effects_without_the_fault().await[message - 4], wrong, "{} {mistake:?}", DB::NAME);
+            assert_ne!(service.effects_after_the_steps(None).await[message - 4], wrong, "{} {mistake:?}", DB::NAME);
             assert_eq!(
                 service.effects_after_the_steps(Some(mistake)).await[message - 4],
                 wrong,
@@ -414,7 +445,7 @@ where
 }
 
 #[tokio::test]
-async fn undoing_everything_gives_the_effects_of_deliveries_without_the_fault() {
+async fn the_repair_gives_the_effects_of_deliveries_without_the_fault() {
     tokio::join!(
         Service::<sqlx::Postgres>::check(servers::Database::postgres().await),
         Service::<sqlx::MySql>::check(servers::Database::mariadb().await),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, Error, Outcome, deliver, migrate, migrate_in, position_of, purge, replay};
+use idempotent_runtime::{Claim, Error, Outcome, Ties, deliver, migrate, migrate_in, position_of, purge, replay};
 use sqlx::{AssertSqlSafe, Executor as _, PgPool, Row as _};
 
 use crate::deploying::migrator;
@@ -11,7 +11,7 @@ use crate::harness::fixture::{Fixture, grants, recipe};
 const PROCESSED: Outcome<()> = Outcome::Processed(());
 
 fn payment(key: &str) -> Claim {
-    Claim::new("billing.credit", key).unwrap().fingerprint("content")
+    Claim::new("billing.credit", key).unwrap().sender("stripe").fingerprint("content")
 }
 
 /// Returns the id of the payment.
@@ -25,7 +25,7 @@ async fn book(pool: &PgPool, ledger: &str, version: i64) -> sqlx::Result<Outcome
 }
 
 async fn other_service(pool: &PgPool) -> Outcome<()> {
-    let claim = Claim::new("mail.send", "twice").unwrap().sequence("behind", 1);
+    let claim = Claim::new("mail.send", "twice").unwrap().sequence("behind", 1).ties(Ties::Skip);
     deliver(pool, &claim, async |_| Ok::<_, sqlx::Error>(())).await.unwrap()
 }
 
@@ -64,10 +64,9 @@ async fn use_both_sets(old: &PgPool, new: &PgPool) {
 }
 
 async fn repair(old_path: &str, new_path: &str, kept_payment: i64) {
-    let doubled = recipe("operating", "New tables hide the old ones", 0);
-    let entities = recipe("operating", "New tables hide the old ones", 1);
-    let copy = recipe("operating", "New tables hide the old ones", 2);
-    let schema_in_use = recipe("operating", "New tables hide the old ones", 3);
+    let doubled = recipe("runbook", "New tables hide the old ones", 0);
+    let copy = recipe("runbook", "New tables hide the old ones", 1);
+    let schema_in_use = recipe("runbook", "New tables hide the old ones", 2);
     let db = Fixture::new().await;
     migrate_in(&db.owner, "billing").await.unwrap();
     db.execute(&grants().replace(" ON ", " ON billing.")).await;
@@ -85,7 +84,6 @@ async fn repair(old_path: &str, new_path: &str, kept_payment: i64) {
         values.sort();
         values
     };
-    assert_eq!(column(&entities, 2).await, ["ahead", "behind"]);
     let failing = copy.replace("FROM public.processed_messages_positions", "FROM mistyped");
     assert!(servers::psql(db.database.url(), &failing).contains("does not exist"));
     for _ in 0..2 {
@@ -152,6 +150,7 @@ async fn read_topic(pool: &PgPool, length: i64) -> Vec<i64> {
     let mut processed = Vec::new();
     for offset in 0..length {
         let claim = Claim::new("ledger.book", format!("orders/0/{offset}")).unwrap().sequence("orders/0", offset);
+        let claim = claim.ties(Ties::Skip);
         if deliver(pool, &claim, async |_| Ok::<_, sqlx::Error>(())).await.unwrap().is_processed() {
             processed.push(offset);
         }
@@ -161,21 +160,19 @@ async fn read_topic(pool: &PgPool, length: i64) -> Vec<i64> {
 
 #[tokio::test]
 async fn the_rows_from_before_a_recreated_topic_must_stay_out_of_the_kept_set() {
-    let copy = recipe("operating", "New tables hide the old ones", 2);
-    let without_positions = copy.replace("positions WHERE", "positions WHERE NOT starts_with(entity, 'orders/') AND");
-    let without_both =
-        without_positions.replace("messages WHERE", "messages WHERE NOT starts_with(key, 'orders/') AND");
-    let delete_first = format!(
-        "DELETE FROM billing.processed_messages_positions WHERE starts_with(entity, 'orders/');
-         DELETE FROM billing.processed_messages WHERE starts_with(key, 'orders/');
-         {copy}"
-    );
+    let copy = recipe("runbook", "New tables hide the old ones", 1);
+    let delete_first = |schema: &str| {
+        format!(
+            "DELETE FROM {schema}.processed_messages_positions WHERE starts_with(entity, 'orders/');
+             DELETE FROM {schema}.processed_messages WHERE starts_with(key, 'orders/');
+             {copy}"
+        )
+    };
     for (abandoned, current, merge, expected) in [
         ("public", "billing", &copy, vec![]),
-        ("public", "billing", &without_positions, vec![]),
-        ("public", "billing", &without_both, vec![2, 3]),
+        ("public", "billing", &delete_first("public"), vec![2, 3]),
         ("billing", "public", &copy, vec![]),
-        ("billing", "public", &delete_first, vec![2, 3]),
+        ("billing", "public", &delete_first("billing"), vec![2, 3]),
     ] {
         let db = two_sets().await;
         read_topic(&db.app_with_path(abandoned), 10).await;

@@ -7,7 +7,7 @@ use sqlx::{PgPool, PgTransaction};
 
 use crate::harness::fixture::Fixture;
 
-include_page!("operating.0");
+include_page!("runbook.0");
 
 const CONNECTIONS: u32 = 4;
 const INSERT: &str = "INSERT INTO payments (account, cents) VALUES ($1, 500)";

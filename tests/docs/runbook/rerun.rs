@@ -1,4 +1,4 @@
-//! The runbook's recipe for running a processed message again, with every kind of claim and of call.
+//! The steps for a rerun, with every kind of claim and of call. The model has only single and joined calls.
 
 use std::time::{Duration, SystemTime};
 
@@ -8,14 +8,7 @@ use idempotent_runtime::{
 use sqlx::{AssertSqlSafe, ColumnIndex, Decode, Executor, Pool, Row as _, Transaction, Type};
 
 use super::OLD as CONSUMER;
-use crate::harness::fixture::recipe;
-
-/// The statements of steps 1 and 2.
-pub(crate) fn statements() -> [String; 2] {
-    let move_back = recipe("operating", "A processed message has to run again", 0);
-    let delete_claim = recipe("operating", "A processed message has to run again", 1);
-    [move_back, delete_claim]
-}
+use super::listings::{Position, delete_claim, store_claim};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {
@@ -61,7 +54,7 @@ where
         let claim = match self.kind {
             Kind::Key => keyed,
             Kind::Sequence => keyless,
-            Kind::KeyAndSequence => keyed.sequence("order-7", number),
+            Kind::KeyAndSequence => keyed.sequence("order-7", number).ties(Ties::Skip),
             Kind::TiedTimestamps => keyed.sequence("order-7", UnixSeconds(number)).ties(Ties::Run),
             Kind::OneNumber => keyed.sequence("order-7", 5).ties(Ties::Run),
             Kind::Consecutive => keyless.consecutive_from(1),
@@ -118,31 +111,30 @@ where
         numbers.iter().zip(outcomes).filter(|(_, outcome)| outcome.is_processed()).map(|(&number, _)| number).collect()
     }
 
-    /// Takes the page's steps for the messages from `oldest` to `newest`. Returns `false` if it had to roll back.
-    async fn rerun(&self, oldest: i64, newest: i64) -> bool {
-        let [move_back, delete_claim] = statements().map(|sql| sql.replace("stripe", &self.account.to_string()));
-        let mut tx = self.pool.begin().await.unwrap();
-        let mut run = async |sql: String| (&mut *tx).fetch_all(AssertSqlSafe(sql)).await.unwrap();
+    /// Takes the page's steps for the messages from `oldest` to `newest`, up to their delivery.
+    async fn rerun(&self, oldest: i64, newest: i64) {
+        let sender = self.account.to_string();
+        for number in oldest..=newest {
+            let key = format!("evt_{number}");
+            let has_key = !matches!(self.kind, Kind::Sequence | Kind::Consecutive);
+            if has_key {
+                store_claim(self.pool, Claim::new(CONSUMER, &key).unwrap().sender(&sender)).await.unwrap();
+            }
+            let undo = format!("DELETE FROM payments WHERE account = {sender} AND cents = {number}");
+            let mut tx = self.pool.begin().await.unwrap();
+            (&mut *tx).execute(AssertSqlSafe(undo)).await.unwrap();
+            if has_key {
+                (&mut *tx).execute(AssertSqlSafe(delete_claim(CONSUMER, &sender, &key))).await.unwrap();
+            }
+            tx.commit().await.unwrap();
+        }
 
         if self.kind != Kind::Key {
-            let mut move_back = move_back.replace("= 5", &format!("= {}", self.stored_number(newest)));
-            if oldest != newest {
-                move_back = move_back.replace("number - 1", &(self.stored_number(oldest) - 1).to_string());
-            }
-            let position = format!("SELECT number FROM processed_messages_positions WHERE sender = '{}'", self.account);
-            let before: i64 = run(position.clone()).await[0].get(0);
-            run(move_back).await;
-            if run(position).await[0].get::<i64, _>(0) == before {
-                tx.rollback().await.unwrap();
-                return false;
-            }
+            let position = Position { consumer: CONSUMER, sender: &sender, entity: "order-7" };
+            let present = self.pool.fetch_one(AssertSqlSafe(position.look_up())).await.unwrap().get(0);
+            let move_down = position.set(Some(present), self.stored_number(oldest) - 1);
+            self.pool.execute(AssertSqlSafe(move_down)).await.unwrap();
         }
-        for number in oldest..=newest {
-            run(delete_claim.replace("evt_123", &format!("evt_{number}"))).await;
-            run(format!("DELETE FROM payments WHERE account = {} AND cents = {number}", self.account)).await;
-        }
-        tx.commit().await.unwrap();
-        true
     }
 
     async fn check(&self) {
@@ -150,20 +142,17 @@ where
 
         // The entity's first message, whose first redelivery fails.
         assert_eq!(self.send(&[1]).await, [1], "{case}");
-        assert!(self.rerun(1, 1).await, "{case}");
+        self.rerun(1, 1).await;
         let failed = deliver(self.pool, &self.claim(1), async |_| Err::<(), _>(sqlx::Error::RowNotFound)).await;
         assert!(matches!(failed, Err(sqlx::Error::RowNotFound)), "{case}");
         assert_eq!(self.send(&[1, 2, 3]).await, [1, 2, 3], "{case}");
 
         // Its latest message.
-        assert!(self.rerun(3, 3).await, "{case}");
+        self.rerun(3, 3).await;
         assert_eq!(self.send(&[2, 3, 3]).await, [3], "{case}");
 
-        // An older one runs again only together with the later ones.
-        if self.kind != Kind::Key {
-            assert!(!self.rerun(2, 2).await, "{case}");
-        }
-        assert!(self.rerun(2, 3).await, "{case}");
+        // An older one, together with the later ones.
+        self.rerun(2, 3).await;
         assert_eq!(self.send(&[1, 2, 3, 4]).await, [2, 3, 4], "{case}");
 
         let payments = format!("SELECT cents FROM payments WHERE account = {} ORDER BY cents", self.account);
@@ -172,7 +161,7 @@ where
     }
 }
 
-/// Why the page offers no check for `ties = "run"`. A position has the token of the first claim of the delivery that moved
+/// Why an equal number counts as later. A position has the token of the first claim of the delivery that moved
 /// it, so after a delivery of two tied messages, it points at the one that ran first.
 async fn check_tokens_of_tied_messages<DB>(pool: &Pool<DB>)
 where
@@ -216,15 +205,15 @@ where
 
     check_tokens_of_tied_messages(pool).await;
 
-    // What the page warns of: a redelivery without step 1, and one of a message that is too old.
-    let [move_back, delete_claim] = statements().map(|sql| sql.replace("stripe", "shop"));
+    // What the page warns of: a redelivery behind the position, and one of a message that is too old.
+    let move_down = Position { consumer: CONSUMER, sender: "shop", entity: "order-7" }.set(Some(5), 4);
     let send = async |claim: &Claim| deliver(pool, claim, async |_| Ok::<_, sqlx::Error>(())).await;
-    let claim = Claim::new(CONSUMER, "evt_123").unwrap().sender("shop").sequence("order-7", 5);
+    let claim = Claim::new(CONSUMER, "evt_123").unwrap().sender("shop").sequence("order-7", 5).ties(Ties::Skip);
     send(&claim).await.unwrap();
-    pool.execute(AssertSqlSafe(delete_claim)).await.unwrap();
+    pool.execute(AssertSqlSafe(delete_claim(CONSUMER, "shop", "evt_123"))).await.unwrap();
     assert_eq!(send(&claim).await.unwrap(), Outcome::Stale);
 
-    pool.execute(AssertSqlSafe(move_back)).await.unwrap();
+    pool.execute(AssertSqlSafe(move_down)).await.unwrap();
     let error = send(
         &claim
             .clone()

@@ -18,7 +18,7 @@ where
     const KEYS: [&str; 7] = ["CORP1001", r"CORP\1001", r"CORP\\1001", "o'brien", "o''brien", r"a\'", r#""a"\"#];
     let claim = |key| Claim::new("billing.grant_credit", key).unwrap().sender("stripe");
     let keys_that_run_after_deleting = async |pasted: &str| {
-        let delete = recipe("operating", "A processed message has to run again", 1).replace("evt_123", pasted);
+        let delete = recipe("runbook", "Rerun a message", 0).replace("evt_123", pasted);
         pool.execute(AssertSqlSafe(delete)).await.unwrap();
         let mut processed = Vec::new();
         for key in KEYS {
@@ -55,7 +55,7 @@ where
     send(pool, &claim("ahead", 9)).await;
     send(pool, &claim("behind", 4)).await;
 
-    let find_position = recipe("operating", "A message seems lost", 1).replace("order-7", "shared-7");
+    let find_position = recipe("runbook", "A message seems lost", 1).replace("order-7", "shared-7");
     let rows = pool.fetch_all(AssertSqlSafe(find_position)).await.unwrap();
     assert_eq!(rows.len(), 2);
     for row in rows {

@@ -2,12 +2,12 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use idempotent_runtime::{Claim, deliver};
 use sqlx::{AssertSqlSafe, Executor as _, Row as _};
 
+use super::listings::store_claim;
 use super::{NEW, OLD};
 use crate::harness::fixture::{Fixture, recipe};
 
@@ -43,12 +43,11 @@ impl Shop {
     }
 
     async fn settle(&self, order: i64) {
+        store_claim(&self.db.app, Claim::new(NEW, order).unwrap()).await.unwrap();
         self.charges.borrow_mut().retain(|_, charged| *charged != order);
         self.charges.borrow_mut().insert(format!("by hand {order}"), order);
         self.db.execute(&format!("DELETE FROM payments WHERE account = {order}")).await;
         self.db.execute(&format!("INSERT INTO payments (account, cents) VALUES ({order}, 1)")).await;
-        let claim = Claim::new(NEW, order).unwrap().retention(Duration::from_hours(36_500 * 24));
-        deliver(&self.db.app, &claim, async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
     }
 }
 
@@ -68,8 +67,8 @@ async fn the_providers_records_show_the_charges_that_the_query_misses() {
         }
     }
 
-    shop.db.execute(&recipe("operating", "A handler was renamed", 1)).await;
-    let doubled = shop.db.app.fetch_all(AssertSqlSafe(recipe("operating", "A handler was renamed", 3))).await.unwrap();
+    shop.db.execute(&recipe("runbook", "A handler was renamed", 0)).await;
+    let doubled = shop.db.app.fetch_all(AssertSqlSafe(recipe("runbook", "A handler was renamed", 2))).await.unwrap();
     assert_eq!(doubled.iter().map(|row| row.get(0)).collect::<Vec<&str>>(), ["8"]);
     shop.db.execute("DELETE FROM payments WHERE id = (SELECT max(id) FROM payments WHERE account = 8)").await;
 

@@ -1,11 +1,15 @@
 //! The runbook's recipe for erasing a customer's data.
 
+use idempotent_runtime::{Claim, KeyPart};
+
 use crate::harness::fixture::recipe;
 
-include_page!("operating.1");
+fn statement() -> String {
+    recipe("runbook", "Erase a customer's data", 0)
+}
 
-pub(crate) fn statement() -> String {
-    recipe("operating", "A customer's data has to be erased", 0)
+fn stored_sender(sender: impl KeyPart) -> sqlx::Result<String> {
+    Claim::new("any", "any")?.sender(sender).stored_sender().map(str::to_owned)
 }
 
 /// Names that are escaped, quoted or hashed, each followed by one that a careless comparison would take for it.
@@ -19,7 +23,7 @@ fn customers() -> Vec<String> {
 macro_rules! on_database {
     ($name:ident, $db:ident, $parameter:literal, $consumer:literal) => {
         pub(super) mod $name {
-            use idempotent_runtime::{Claim, Error, KeyPart, Outcome, Template, deliver, replay, replay_batch};
+            use idempotent_runtime::{Claim, Error, KeyPart, Outcome, Template, Ties, deliver, replay, replay_batch};
             use sqlx::{AssertSqlSafe, Executor as _};
 
             use super::stored_sender;
@@ -48,14 +52,16 @@ macro_rules! on_database {
                 for customer in &customers {
                     respond(claim("erase.both", customer).fingerprint("first")).await.unwrap();
                     respond(claim("erase.replay", customer)).await.unwrap();
-                    let compared = claim("erase.fingerprint", customer).fingerprint("first").sequence("order", 1);
+                    let compared = claim("erase.fingerprint", customer).fingerprint("first");
+                    let compared = compared.sequence("order", 1).ties(Ties::Skip);
                     deliver(pool, &compared, async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
                 }
 
                 for customer in &customers {
                     // The erasures so far have left this customer alone.
                     let both = claim("erase.both", customer).fingerprint("first");
-                    let changed = claim("erase.fingerprint", customer).fingerprint("second").sequence("order", 2);
+                    let changed = claim("erase.fingerprint", customer).fingerprint("second");
+                    let changed = changed.sequence("order", 2).ties(Ties::Skip);
                     assert_eq!(respond(both.clone()).await.unwrap(), Outcome::Replayed(1), "{customer}");
                     let error = respond(changed.clone()).await.unwrap_err();
                     assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");

@@ -4,10 +4,14 @@ use std::ops::Range;
 use std::time::Duration;
 
 use idempotent_runtime::{Claim, Error, Ties, UnixSeconds, deliver, idempotent, join};
-use sqlx::PgTransaction;
+use sqlx::{Executor as _, PgTransaction};
 
-use super::{DAY, PROCESSED, Recipes, claim, days_ago, run};
-use crate::harness::fixture::{Fixture, app_url};
+use crate::changing::{DAY, PROCESSED, claim, days_ago, run};
+use crate::harness::fixture::{Fixture, app_url, recipe};
+
+fn reset() -> String {
+    recipe("runbook", "Rebuild a projection", 0)
+}
 
 #[idempotent(
     consumer = "reports.balances",
@@ -37,9 +41,9 @@ async fn a_rebuild_with_a_raised_retention_runs_old_events_and_rejects_a_future_
 
 #[tokio::test]
 async fn a_reset_rebuilds_one_projection_and_leaves_other_consumers_alone() {
-    let reset = Recipes::read().reset;
+    let reset = reset();
     let db = Fixture::new().await;
-    let other = Claim::new("reports.other", 0).unwrap().sequence(0, 0);
+    let other = Claim::new("reports.other", 0).unwrap().sequence(0, 0).ties(Ties::Skip);
     deliver(&db.app, &other, async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
     let read_stream = async |cents| {
         for offset in [0, 1, 1, 2] {
@@ -80,7 +84,7 @@ async fn a_joined_projection_is_rebuilt_by_calling_it_directly() {
         }
     };
     consume(3).await;
-    db.execute(&Recipes::read().reset).await;
+    db.execute(&reset()).await;
     consume(3).await;
     assert_eq!(db.count("accounts").await, 0);
 
@@ -108,7 +112,7 @@ async fn the_separate_reader_must_reach_the_last_applied_event() {
         };
         consume(0..applied).await;
 
-        db.execute(&Recipes::read().reset).await;
+        db.execute(&reset()).await;
         // The reader is interrupted once, and starts again.
         for offset in (0..2).chain(0..read) {
             let mut tx = db.app.begin().await.unwrap();
@@ -118,4 +122,33 @@ async fn the_separate_reader_must_reach_the_last_applied_event() {
         consume(committed..7).await;
         assert_eq!(db.count(&format!("accounts WHERE cents = {projected}")).await, 1, "after reading {read}");
     }
+}
+
+#[tokio::test]
+async fn rebuilding_a_joined_projection_does_not_rerun_the_handler_around_it() {
+    let db = Fixture::new().await;
+    let project = async |tx: &mut PgTransaction<'_>, offset: i64| {
+        let add = "INSERT INTO accounts VALUES (1, 1) ON CONFLICT (id) DO UPDATE SET cents = accounts.cents + 1";
+        join(tx, &claim("reports.balances", offset), async |tx| tx.execute(add).await).await
+    };
+    let pay = "INSERT INTO payments (cents) VALUES (1)";
+    let consume = async |start: i64, end: i64| {
+        for offset in start..end {
+            let body = async |tx: &mut PgTransaction<'_>| project(tx, offset).await.and(tx.execute(pay).await);
+            deliver(&db.app, &claim("billing.events", offset), body).await.unwrap();
+        }
+    };
+    consume(0, 3).await;
+    db.purge_after_days(8).await;
+    consume(3, 5).await;
+
+    db.execute(&reset()).await;
+    for offset in 0..6 {
+        let mut tx = db.app.begin().await.unwrap();
+        project(&mut tx, offset).await.unwrap();
+        tx.commit().await.unwrap();
+    }
+    consume(4, 7).await;
+    assert_eq!(db.count("payments").await, 7);
+    assert_eq!(db.count("accounts WHERE cents = 7").await, 1);
 }

@@ -1,13 +1,16 @@
-//! The upgrade step for an entity whose position was lowered or deleted, and whose claims have been purged.
+//! Positions of a ledger in which the producer has sent one entry under two numbers.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use idempotent_runtime::{Claim, Error, Outcome, deliver};
 
-use crate::harness::fixture::{Fixture, recipe};
+use super::listings::{Position, delete_claim};
+use crate::harness::fixture::Fixture;
 
 const WEEK: Duration = Duration::from_hours(7 * 24);
+
+const POSITION: Position<'_> = Position { consumer: "ledger.book", sender: "", entity: "7" };
 
 /// The producer has sent `c` again as number 4.
 const HISTORY: [(&str, i64); 4] = [("a", 1), ("b", 2), ("c", 3), ("c", 4)];
@@ -45,9 +48,7 @@ async fn effects_after(damage: &str, skip: &str) -> Vec<String> {
 }
 
 async fn effects_after_skipping_from_2_to(number: i64) -> Vec<String> {
-    let skip = recipe("operating", "An entity is blocked", 1)
-        .replace("AND number = 4", "AND number = 2")
-        .replace("SET number = 5", &format!("SET number = {number}"));
+    let skip = POSITION.set(Some(2), number);
     effects_after("UPDATE processed_messages_positions SET number = 2", &skip).await
 }
 
@@ -58,11 +59,33 @@ async fn skipping_repairs_a_lowered_position() {
 
 #[tokio::test]
 async fn skipping_repairs_a_deleted_position() {
-    let skip = recipe("operating", "An entity is blocked", 2).replace("'7', 1,", "'7', 4,");
+    let skip = POSITION.set(None, 4);
     assert_eq!(effects_after("DELETE FROM processed_messages_positions", &skip).await, ["a", "b", "c", "d"]);
 }
 
 #[tokio::test]
 async fn a_resent_message_that_is_not_skipped_runs_again() {
     assert_eq!(effects_after_skipping_from_2_to(3).await, ["a", "b", "c", "c", "d"]);
+}
+
+/// Number 4 was acknowledged as a duplicate, so it has no effect to undo.
+#[tokio::test]
+async fn a_rerun_blocks_the_entity_unless_it_includes_every_acknowledged_number() {
+    for (rerun, is_blocked) in [(&HISTORY[1..3], true), (&HISTORY[1..], false)] {
+        let db = Fixture::new().await;
+        for (key, number) in HISTORY {
+            book(&db, key, number).await.unwrap();
+        }
+
+        for (key, _) in rerun {
+            db.execute(&format!("DELETE FROM invoices WHERE order_id = '{key}'")).await;
+            db.execute(&delete_claim("ledger.book", "", key)).await;
+        }
+        db.execute(&POSITION.set(Some(4), 1)).await;
+        for &(key, number) in rerun {
+            book(&db, key, number).await.unwrap();
+        }
+        assert_eq!(db.count("invoices").await, 3);
+        assert_eq!(is_gap(&book(&db, "d", 5).await), is_blocked);
+    }
 }

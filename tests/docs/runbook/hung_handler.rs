@@ -1,4 +1,4 @@
-//! A handler hangs on MariaDB, and `idle_transaction_timeout` frees its message, as the page on operating advises.
+//! A handler hangs on MariaDB, and `idle_transaction_timeout` frees its message, as the page on deploying advises.
 
 use futures_util::future::join_all;
 use idempotent_runtime::{Disposition, Outcome, idempotent, migrate};

@@ -12,7 +12,7 @@ where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
 {
     let is_sqlite = DB::NAME == "SQLite";
-    let shorten = if is_sqlite { recipe("operating", "Claims grow", 4) } else { recipe("operating", "Claims grow", 3) };
+    let shorten = if is_sqlite { recipe("runbook", "Claims grow", 2) } else { recipe("runbook", "Claims grow", 1) };
     let run = async |sql: &str| pool.execute(AssertSqlSafe(sql)).await.map(drop).expect(sql);
     let let_pass = async |days: u32| {
         let earlier = if is_sqlite {

@@ -5,6 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use idempotent_runtime::{Claim, Database, Outcome, Ties, deliver, position_of};
 use sqlx::{AssertSqlSafe, Executor, Pool};
 
+use super::listings::Position;
 use super::{NEW, OLD};
 use crate::harness::fixture::{recipe, section};
 use crate::harness::markdown::code_blocks;
@@ -17,9 +18,9 @@ where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
 {
     let convert =
-        code_blocks(section(include_str!("../../../../docs/upgrading.md"), "Convert timestamp positions"), "sql")[1];
-    let merge = recipe("operating", "A handler was renamed", 1);
-    let merge_mysql = recipe("operating", "A handler was renamed", 2);
+        code_blocks(section(include_str!("../../../docs/upgrading.md"), "Convert timestamp positions"), "sql")[1];
+    let merge = recipe("runbook", "A handler was renamed", 0);
+    let merge_mysql = recipe("runbook", "A handler was renamed", 1);
     let merge = if DB::NAME == "MySQL" { merge_mysql } else { merge };
     let run = async |sql: &str| pool.execute(AssertSqlSafe(sql)).await.map(drop).expect(sql);
     let store = async |consumer: &str, entity: &str, number: i64, token: i64| {
@@ -70,16 +71,18 @@ where
         assert_eq!(send(Claim::in_sequence(NEW, entity, at(last + 1))).await, Outcome::Processed(()), "{entity}");
     }
 
-    // After a lost transaction, nanoseconds would count as having reached the message, and an old one would run.
-    let move_back = recipe("operating", "A dead letter has to run again", 0);
-    let move_back = move_back.replace('5', &(MICROS + 5).to_string()).replace("stripe", "");
+    // In a repair, nanoseconds would seem to be past the message. Moved back to microseconds, they let an old one run.
+    let position = Position { consumer: OLD, sender: "", entity: "order-7" };
     for (converts, old_message) in [(false, Outcome::Processed(())), (true, Outcome::Stale)] {
         run("DELETE FROM processed_messages_positions").await;
         store(OLD, "order-7", MICROS * 1000, -1).await;
         if converts {
             run(&convert.replace("shop.orders", OLD)).await;
         }
-        run(&move_back).await;
+        let present = position_of(pool, OLD, "", "order-7").await.unwrap();
+        if present >= Some(MICROS + 5) {
+            run(&position.set(present, MICROS + 4)).await;
+        }
         assert_eq!(send(Claim::in_sequence(OLD, "order-7", at(MICROS))).await, old_message);
         assert_eq!(send(Claim::in_sequence(OLD, "order-7", at(MICROS + 5))).await, Outcome::Processed(()));
     }

@@ -1,29 +1,34 @@
 //! Stages each incident of the runbook and resolves it with the page's SQL, under the restricted account.
+//!
+//! `crate::model` tests "Repair messages" as a whole.
 
-mod by_hand;
 mod convert;
-pub(crate) mod erase;
+mod erase;
 mod hidden_tables;
-mod late_writes;
+mod hung_handler;
+pub(crate) mod listings;
 mod lost_transaction;
 mod lowered_position;
 mod other_rows;
+mod projection;
 mod renamed_charges;
-pub(crate) mod rerun;
+mod rerun;
 mod rerun_joined;
+mod settle;
 mod shorten;
 mod silent_server;
 mod tenant_in_both_sets;
+mod under_traffic;
 mod wrong_unit;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use idempotent_runtime::{Claim, Error, Outcome, migrate, position_of, purge, replay};
+use idempotent_runtime::{Claim, Error, Outcome, Ties, migrate, position_of, purge, replay};
 use servers::{Database, Server, eventually};
 use sqlx::{AssertSqlSafe, ColumnIndex, Decode, Executor, MySqlPool, Pool, Row as _, SqlitePool, Type};
 
-use crate::harness::fixture::{Fixture, app_url, grants, page, password, recipe};
+use crate::harness::fixture::{Fixture, app_url, grants, page, password, recipe, section};
 
 const OLD: &str = "billing.grant_credit";
 const NEW: &str = "billing.credit";
@@ -85,11 +90,10 @@ async fn sqlite() {
     assert_eq!(documented_columns(), columns);
 }
 
-/// Returns the names in the first cells of the page's reference of the tables.
+/// Returns the names in the first cells of the reference of the tables.
 fn documented_columns() -> Vec<String> {
-    let page = page("operating");
-    let section = page.split("\n# ").find(|section| section.starts_with("The tables")).unwrap();
-    let cells = section.lines().filter_map(|line| line.split('|').nth(1));
+    let page = page("deploying");
+    let cells = section(&page, "The tables").lines().filter_map(|line| line.split('|').nth(1));
     let names: BTreeSet<_> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
     names.into_iter().map(str::to_owned).collect()
 }
@@ -102,20 +106,16 @@ where
     for<'r> i64: Decode<'r, DB> + Type<DB>,
     usize: ColumnIndex<DB::Row>,
 {
-    let oldest = recipe("operating", "Claims grow", 0);
-    let delete_expired = recipe("operating", "Claims grow", 1);
-    let traffic = recipe("operating", "Claims grow", 2);
-    let find_claim = recipe("operating", "A message seems lost", 0);
-    let find_position = recipe("operating", "A message seems lost", 1);
-    let delete_claim = recipe("operating", "A processed message has to run again", 1);
-    let find_expected = recipe("operating", "An entity is blocked", 0);
-    let skip = recipe("operating", "An entity is blocked", 1);
-    let skip_first = recipe("operating", "An entity is blocked", 2);
-    let set_positions = recipe("operating", "Existing entities need positions", 0);
-    let consumers = recipe("operating", "A handler was renamed", 0);
-    let merge = recipe("operating", "A handler was renamed", 1);
-    let merge_mysql = recipe("operating", "A handler was renamed", 2);
-    let doubled = recipe("operating", "A handler was renamed", 3);
+    let oldest = recipe("runbook", "Claims grow", 0);
+    let find_claim = recipe("runbook", "A message seems lost", 0);
+    let find_position = recipe("runbook", "A message seems lost", 1);
+    let delete_claim = recipe("runbook", "Rerun a message", 0);
+    let skip = recipe("runbook", "Set a position", 0);
+    let skip_first = recipe("runbook", "Set a position", 1);
+    let set_positions = recipe("adopting", "Positions", 0);
+    let merge = recipe("runbook", "A handler was renamed", 0);
+    let merge_mysql = recipe("runbook", "A handler was renamed", 1);
+    let doubled = recipe("runbook", "A handler was renamed", 2);
     let run = async |sql: &str| pool.fetch_all(AssertSqlSafe(sql)).await.expect(sql);
     let first_column = async |sql: &str| run(sql).await.iter().map(|row| row.get_unchecked(0)).collect::<Vec<String>>();
     let claim = |consumer, key: &str| Claim::new(consumer, key).unwrap().sender("stripe").fingerprint("content");
@@ -129,16 +129,13 @@ where
     // Claims grow.
     run("UPDATE processed_messages SET expires_at = '2026-01-15' WHERE processed_messages.key = 'expired'").await;
     assert_eq!(run(&format!("{} HAVING min(expires_at) < '2026-01-16'", oldest.replace(';', ""))).await.len(), 1);
-    assert_eq!(run(&traffic).await[0].get::<i64, _>(2), 4);
-    run(&delete_expired).await;
-    assert_eq!(run(&traffic).await[0].get::<i64, _>(2), 3);
 
     // A message seems lost.
-    deliver(claim(OLD, "a").sequence("order-7", 5)).await;
+    deliver(claim(OLD, "a").sequence("order-7", 5).ties(Ties::Skip)).await;
     assert_eq!(first_column(&find_claim).await, [OLD]);
     assert_eq!(run(&find_position).await[0].get::<i64, _>(2), 5);
 
-    // A processed message has to run again.
+    // Rerun a message.
     run(&delete_claim).await;
     assert_eq!(deliver(claim(OLD, "evt_123")).await, Outcome::Processed(1));
 
@@ -149,13 +146,11 @@ where
     };
     let is_gap = |error: sqlx::Error| matches!(Error::find(&error), Some(Error::SequenceGap { .. }));
     assert!(book(7, 2).await.is_err_and(is_gap));
-    assert!(run(&find_expected).await.is_empty());
     run(&skip_first).await;
     for version in 2..=4 {
         assert!(book(7, version).await.unwrap().is_processed());
     }
     assert!(book(7, 6).await.is_err_and(is_gap));
-    assert_eq!(run(&find_expected).await[0].get::<i64, _>(0), 5);
     for expected in [Outcome::Processed(()), Outcome::Stale] {
         run(&skip).await;
         assert_eq!(book(7, 6).await.unwrap(), expected);
@@ -172,12 +167,11 @@ where
     }
 
     // A handler was renamed: the new name is behind on order 7, ahead on order 8, and has not seen order 9.
-    deliver(claim(OLD, "b").sequence("order-8", 5)).await;
-    deliver(claim(OLD, "c").sequence("order-9", 5)).await;
-    deliver(claim(NEW, "d").sequence("order-7", 3)).await;
-    deliver(claim(NEW, "e").sequence("order-8", 6)).await;
+    deliver(claim(OLD, "b").sequence("order-8", 5).ties(Ties::Skip)).await;
+    deliver(claim(OLD, "c").sequence("order-9", 5).ties(Ties::Skip)).await;
+    deliver(claim(NEW, "d").sequence("order-7", 3).ties(Ties::Skip)).await;
+    deliver(claim(NEW, "e").sequence("order-8", 6).ties(Ties::Skip)).await;
     deliver(claim(NEW, "twice")).await;
-    assert_eq!(first_column(&consumers).await, [OLD, NEW]);
     for _ in 0..2 {
         run(if DB::NAME == "MySQL" { &merge_mysql } else { &merge }).await;
     }
@@ -190,7 +184,7 @@ where
 
 #[tokio::test]
 async fn a_blocked_session_is_listed_with_its_blocker() {
-    let find_blocked = recipe("operating", "Deliveries hang", 0);
+    let find_blocked = recipe("runbook", "Deliveries time out", 0);
     let db = Fixture::new().await;
     let mut blocker = db.owner.begin().await.unwrap();
     let pid: i32 = sqlx::query_scalar("SELECT pg_backend_pid()").fetch_one(&mut *blocker).await.unwrap();

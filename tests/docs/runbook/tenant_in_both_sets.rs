@@ -1,4 +1,4 @@
-//! The steps for moving a tenant that has already used both its own tables and the shared ones.
+//! The steps for moving a tenant to its own tables, also if it has already used both those and the shared ones.
 
 use idempotent_runtime::{Claim, deliver, migrate_in};
 use sqlx::{AssertSqlSafe, Executor as _, Row as _};
@@ -46,14 +46,11 @@ async fn repaired() -> Fixture {
     assert_eq!(effects(&db, "tenant_a").await, (6, 4));
 
     create_tables(&db).await;
-    let doubled = recipe("operating", "New tables hide the old ones", 0);
-    let entities = recipe("operating", "New tables hide the old ones", 1);
-    for (query, expected) in [(doubled, "0"), (entities, "7")] {
-        let rows = db.owner.fetch_all(AssertSqlSafe(for_tenant_a(&query))).await.unwrap();
-        assert_eq!(rows.iter().map(|row| row.get(2)).collect::<Vec<&str>>(), [expected]);
-    }
+    let doubled = recipe("runbook", "New tables hide the old ones", 0);
+    let rows = db.owner.fetch_all(AssertSqlSafe(for_tenant_a(&doubled))).await.unwrap();
+    assert_eq!(rows.iter().map(|row| row.get(2)).collect::<Vec<&str>>(), ["0"]);
     db.execute("DELETE FROM invoices WHERE id NOT IN (SELECT max(id) FROM invoices GROUP BY tenant, order_id)").await;
-    db.execute(&for_tenant_a(&recipe("operating", "New tables hide the old ones", 2))).await;
+    db.execute(&for_tenant_a(&recipe("runbook", "New tables hide the old ones", 1))).await;
     db
 }
 
@@ -73,4 +70,21 @@ async fn changing_the_whole_services_path_runs_the_other_tenants_messages_again(
     let db = repaired().await;
     serve(&db, "tenant_a,public", "tenant_b", 2).await;
     assert_eq!(effects(&db, "tenant_b").await, (8, 4));
+}
+
+#[tokio::test]
+async fn moving_a_tenant_delivers_nothing_to_its_empty_tables() {
+    let db = Fixture::new().await;
+    for tenant in ["tenant_a", "tenant_b"] {
+        serve(&db, &format!("{tenant},public"), tenant, 2).await;
+    }
+
+    create_tables(&db).await;
+    db.execute(&for_tenant_a(&recipe("runbook", "New tables hide the old ones", 1))).await;
+
+    for tenant in ["tenant_a", "tenant_b"] {
+        serve(&db, &format!("{tenant},public"), tenant, 3).await;
+        assert_eq!(effects(&db, tenant).await, (6, 6), "{tenant}");
+    }
+    assert_eq!(db.count("tenant_a.processed_messages").await, 3);
 }

@@ -13,7 +13,7 @@ pub(super) async fn check<DB: Database>(pool: &Pool<DB>)
 where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
 {
-    let steps = section(include_str!("../../../../docs/upgrading.md"), "Repair timestamps in the wrong unit");
+    let steps = section(include_str!("../../../docs/upgrading.md"), "Repair timestamps in the wrong unit");
     let [list, repair] = code_blocks(steps, "sql")[..] else { panic!("{steps}") };
     let run = async |sql: &str| pool.fetch_all(AssertSqlSafe(sql)).await.expect(sql);
     let send = async |claim: Claim| deliver(pool, &claim, async |_| Ok::<_, sqlx::Error>(())).await.unwrap().as_str();

@@ -1,4 +1,0 @@
-//! The page on operating, and its runbook.
-
-mod hung_handler;
-pub(crate) mod runbook;

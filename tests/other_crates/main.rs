@@ -73,7 +73,11 @@ fn the_corpus_builds_on_every_edition() {
 
 #[test]
 fn a_second_version_of_the_library_fails_the_build() {
-    let project = project(PROGRAM, r#"other = { package = "idempotent-runtime", path = "other" }"#);
+    // The copy inherits these settings from its workspace.
+    let workspace = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
+    let settings = &workspace[workspace.find("[workspace.package]").unwrap()..workspace.find("[profile.").unwrap()];
+    let dependency = r#"other = { package = "idempotent-runtime", path = "other" }"#;
+    let project = project(PROGRAM, &format!("{dependency}\n{settings}"));
     let copy = project.path().join("other");
     run(Command::new("cp").arg("-R").arg(repository().join("idempotent-runtime")).arg(&copy));
     let manifest = fs::read_to_string(copy.join("Cargo.toml"))
@@ -95,16 +99,9 @@ fn target() -> &'static Path {
     Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap()
 }
 
-/// Creates a package with the workspace's settings and lock file.
-fn project(package: &str, extra_dependencies: &str) -> TempDir {
-    let workspace = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
-    let settings = &workspace[workspace.find("[workspace.package]").unwrap()..];
-    let manifest = format!("{package}{DEPENDENCIES}").replace("REPOSITORY", repository().to_str().unwrap());
-
-    let project = tempfile::tempdir().unwrap();
-    fs::write(project.path().join("Cargo.toml"), format!("{manifest}{extra_dependencies}\n{settings}")).unwrap();
-    fs::copy(repository().join("Cargo.lock"), project.path().join("Cargo.lock")).unwrap();
-    project
+/// Creates a package that has [`DEPENDENCIES`]. Its manifest ends with `rest`, which may start with more of them.
+fn project(package: &str, rest: &str) -> TempDir {
+    servers::temporary_package(&format!("{package}{DEPENDENCIES}{rest}"))
 }
 
 fn build(project: &TempDir) {

@@ -1,10 +1,9 @@
 //! What the compiler and its tools make of a handler, in a package that enables only the README's features.
 
 use std::fs;
-use std::path::Path;
 use std::process::{Command, Output};
 
-use crate::repository;
+use crate::target;
 
 const MANIFEST: &str = r#"
 [package]
@@ -19,19 +18,11 @@ tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
 
 /// Compiles `source` as a library, with these arguments for rustc.
 fn compile(name: &str, source: &str, arguments: &[&str]) -> Output {
-    let workspace = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
-    let profiles = &workspace[workspace.find("[profile.").unwrap()..];
-    let manifest = MANIFEST.replace("NAME", name).replace("REPOSITORY", repository().to_str().unwrap());
-
-    let project = tempfile::tempdir().unwrap();
-    fs::write(project.path().join("Cargo.toml"), manifest + profiles).unwrap();
-    fs::copy(repository().join("Cargo.lock"), project.path().join("Cargo.lock")).unwrap();
-    fs::create_dir(project.path().join("src")).unwrap();
+    let project = servers::temporary_package(&MANIFEST.replace("NAME", name));
     fs::write(project.path().join("src/lib.rs"), source).unwrap();
 
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap();
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.args(["rustc", "--quiet", "--color=never", "--target-dir"]).arg(target).arg("--").args(arguments);
+    cargo.args(["rustc", "--quiet", "--color=never", "--target-dir"]).arg(target()).arg("--").args(arguments);
     cargo.current_dir(&project).output().unwrap()
 }
 

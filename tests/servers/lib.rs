@@ -21,6 +21,7 @@ mod fixture;
 #[cfg(feature = "frozen-clock")]
 mod frozen_clock;
 pub mod log;
+mod package;
 mod port;
 mod process;
 mod program;
@@ -36,6 +37,7 @@ pub use database::Database;
 pub use fixture::PostgresFixture;
 #[cfg(feature = "frozen-clock")]
 pub use frozen_clock::FrozenClock;
+pub use package::temporary_package;
 pub use port::free_port;
 pub use proxy::{Cut, Proxy};
 pub use psql::{pg_dump, psql};

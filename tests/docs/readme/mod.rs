@@ -38,23 +38,15 @@ fn create_package(name: &str, source: &str, patch: &str) -> TempDir {
     assert!(dependencies.contains(SOURCE));
     let dependencies = dependencies.replace(SOURCE, source);
 
-    // The workspace's lock file, profile and target directory let the builds share compiled dependencies.
-    let workspace = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
-    let profiles = &workspace[workspace.find("[profile.").unwrap()..];
-
-    let directory = tempfile::tempdir().unwrap();
-    let project = directory.path();
-    let manifest = format!("[package]\nname = \"{name}\"\nedition = \"2024\"\n{dependencies}{profiles}{patch}");
-    fs::write(project.join("Cargo.toml"), manifest).unwrap();
-    fs::copy(repository().join("Cargo.lock"), project.join("Cargo.lock")).unwrap();
-    fs::create_dir(project.join("src")).unwrap();
-    fs::write(project.join("src/main.rs"), code_blocks(README, "rust")[0]).unwrap();
-    directory
+    let manifest = format!("[package]\nname = \"{name}\"\nedition = \"2024\"\n{dependencies}{patch}");
+    let package = servers::temporary_package(&manifest);
+    fs::write(package.path().join("src/main.rs"), code_blocks(README, "rust")[0]).unwrap();
+    package
 }
 
 /// Creates the package with a dependency on this checkout.
 pub(crate) fn package(name: &str) -> TempDir {
-    create_package(name, &format!("path = '{}'", repository().join("idempotent-runtime").display()), "")
+    create_package(name, "path = 'REPOSITORY/idempotent-runtime'", "")
 }
 
 pub(crate) fn target() -> &'static Path {

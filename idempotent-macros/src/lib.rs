@@ -4,6 +4,7 @@
 // Start reading at `attribute`, which runs the stages `parse`, `validate` and `expand`. A stage imports only from earlier
 // stages and from `errors`, `runtime` and `syntax`. `expand` also calls `misuse`, whose code it adds to the handler's.
 mod attribute;
+mod conditional;
 mod errors;
 mod expand;
 mod key_part;

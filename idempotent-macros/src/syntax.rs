@@ -1,13 +1,10 @@
 //! Helpers for inspecting and editing types and tokens.
 
 use proc_macro2::{Delimiter, Group, Ident, Span, TokenStream, TokenTree};
-use quote::ToTokens as _;
 use syn::ext::IdentExt as _;
 use syn::spanned::Spanned as _;
 use syn::visit_mut::{self, VisitMut};
-use syn::{
-    Attribute, GenericArgument, Lifetime, PathArguments, PathSegment, Type, TypeGroup, TypeParen, parse_quote_spanned,
-};
+use syn::{GenericArgument, Lifetime, PathArguments, PathSegment, Type, TypeGroup, TypeParen, parse_quote_spanned};
 
 /// Strips parentheses, and the invisible groups that `macro_rules!` puts around a `$ty`.
 pub(crate) fn ungroup(mut ty: &Type) -> &Type {
@@ -40,11 +37,6 @@ pub(crate) fn is_primitive(ty: &Type) -> bool {
         "u128", "usize",
     ];
     type_name(ty).is_some_and(|name| NAMES.contains(&name.as_str()))
-}
-
-pub(crate) fn is_cfg(attribute: &Attribute) -> bool {
-    attribute.path().is_ident("cfg")
-        || (attribute.path().is_ident("cfg_attr") && contains_ident(attribute.to_token_stream(), "cfg"))
 }
 
 pub(crate) fn last_segment(ty: &Type) -> Option<&PathSegment> {

@@ -43,6 +43,28 @@ async fn joined(tx: &mut SqliteTransaction<'_>, id: u8) -> sqlx::Result<i64> {
     sqlx::query_scalar("SELECT 1").fetch_one(&mut **tx).await
 }
 
+struct Transfer {
+    tx: u8,
+}
+
+/// Neither `tx` in the attribute means the parameter.
+#[idempotent(key = "{transfer.tx}")]
+#[instrument(skip(pool, transfer), fields(tx = transfer.tx))]
+async fn field_named_tx(tx: &mut SqliteTransaction<'_>, transfer: &Transfer) -> sqlx::Result<i64> {
+    sqlx::query_scalar("SELECT 1").fetch_one(&mut **tx).await
+}
+
+/// With a `static`, the handler passes its parameters on to a shared body.
+#[idempotent(key = "{id}", batch(name = "all_conditional", over = "id"))]
+async fn conditional(
+    _tx: &mut SqliteTransaction<'_>,
+    id: u8,
+    #[cfg_attr(true, allow(unused_variables), cfg(false))] absent: u8,
+) -> sqlx::Result<u8> {
+    static STEP: u8 = 1;
+    Ok(id + STEP)
+}
+
 fn spawn(pool: SqlitePool) {
     tokio::spawn(async move {
         above(&pool, "a").await?;
@@ -50,6 +72,8 @@ fn spawn(pool: SqlitePool) {
         below(&pool, "a").await?;
         skip_nothing(&pool, vec![1]).await?;
         joined(&mut pool.begin().await?, 1).await?;
+        field_named_tx(&pool, &Transfer { tx: 1 }).await?;
+        conditional(&pool, 1).await?;
         skip_pool(&pool, 1).await
     });
 }

@@ -5,6 +5,7 @@ use quote::{ToTokens as _, format_ident, quote_spanned};
 use syn::{FnArg, GenericParam, Pat, Visibility, parse_quote_spanned};
 
 use super::{attributes, signature};
+use crate::conditional::conditions;
 use crate::parse::Function;
 use crate::syntax::{block, contains_ident, replace_lifetimes};
 use crate::validate::Handler;
@@ -66,7 +67,7 @@ fn argument(input: &FnArg) -> Option<TokenStream> {
             // Validation rejects every other pattern.
             let Pat::Ident(pattern) = &*parameter.pat else { return None };
             let name = &pattern.ident;
-            let conditions = parameter.attrs.iter().filter(|attribute| attribute.path().is_ident("cfg"));
+            let conditions = conditions(&parameter.attrs);
             Some(quote_spanned!(Span::mixed_site()=> #(#conditions)* #name))
         }
     }

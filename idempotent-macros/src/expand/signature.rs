@@ -5,8 +5,9 @@ use quote::{ToTokens as _, format_ident, quote, quote_spanned};
 use syn::spanned::Spanned as _;
 use syn::{FnArg, GenericParam, Lifetime, Pat, ReturnType, Signature, Token, Type};
 
+use super::attributes::names_parameter;
 use crate::runtime::Runtime;
-use crate::syntax::{contains_ident, ok_type, referent, replace_lifetimes, shadowable, type_arguments};
+use crate::syntax::{ok_type, referent, replace_lifetimes, shadowable, type_arguments};
 use crate::validate::{Each, Handler, Options, pool_name};
 
 /// Replaces the transaction with a pool unless the handler joins it, removes the claim, and wraps the return value.
@@ -44,10 +45,9 @@ pub(super) fn rewrite(handler: &Handler, options: &Options) -> Signature {
 /// Returns the name of the parameter that takes the pool, or with `join` the caller's transaction.
 pub(super) fn database_name(handler: &Handler, options: &Options) -> Option<Ident> {
     let transaction = handler.transaction.as_ref()?;
-    let attributes = &handler.function.attributes;
     let span = Span::mixed_site().located_at(transaction.syntax.pat.span());
     // An attribute such as `#[instrument(skip(tx))]` must still find the parameter that it names.
-    let is_mentioned = |name: &str| contains_ident(quote!(#(#attributes)*), name);
+    let is_mentioned = |name: &str| names_parameter(&handler.function.attributes, name);
     Some(match transaction.name() {
         Some(name) if is_mentioned(&name.to_string()) => shadowable(name),
         Some(name) if options.join => {

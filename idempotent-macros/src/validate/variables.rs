@@ -4,7 +4,8 @@ use proc_macro2::{Ident, Span};
 use syn::visit_mut::{self, VisitMut};
 use syn::{Attribute, FieldPat, FnArg, Pat, PatIdent, Receiver, ReceiverKind, Token, Type, parse_quote};
 
-use crate::syntax::{is_cfg, shadowable};
+use crate::conditional::conditions;
+use crate::syntax::shadowable;
 
 pub(crate) struct Variable {
     /// The name in the rewritten signature.
@@ -41,7 +42,7 @@ pub(super) fn collect(input: &mut FnArg, variables: &mut Vec<Variable>) {
         FnArg::Receiver(receiver) => variables.push(Variable {
             name: receiver.self_token.into(),
             span: receiver.self_token.span,
-            conditions: receiver.attrs.iter().filter(|attribute| is_cfg(attribute)).cloned().collect(),
+            conditions: conditions(&receiver.attrs),
             ty: receiver_type(receiver),
             is_whole_parameter: true,
             declared_mut: None,
@@ -92,7 +93,7 @@ impl VisitMut for Collector<'_> {
         self.variables.push(Variable {
             name: pattern.ident.clone(),
             span,
-            conditions: self.attributes.iter().filter(|attribute| is_cfg(attribute)).cloned().collect(),
+            conditions: conditions(&self.attributes),
             ty: self.ty.clone(),
             is_whole_parameter: self.is_whole_parameter,
             declared_mut,

@@ -3,6 +3,7 @@
 mod callers;
 mod equivalence;
 mod groups;
+mod guards;
 mod limits;
 mod outages;
 mod results;

@@ -18,6 +18,7 @@ mod lock_wait_setting;
 mod lookups;
 mod no_wait;
 mod outlived;
+mod paused_check;
 mod purge_sessions;
 mod safe_updates;
 mod session_settings;

@@ -5,7 +5,7 @@ use sqlx::Executor as _;
 use sqlx::pool::PoolOptions;
 
 use crate::suite::harness::World;
-use crate::suite::harness::raised_retentions::{had_retention, store_backlog};
+use crate::suite::harness::raised_retentions::{RAISED, had_retention, store_backlog};
 
 async fn purge_after(statements: &'static str) -> World {
     let world = World::with(PoolOptions::new().max_connections(1)).await;
@@ -31,5 +31,22 @@ async fn claims_are_extended_under_other_settings() {
         "SET collation_connection = utf16_general_ci",
     ] {
         purge_after(setting).await;
+    }
+}
+
+/// An import without a strict `sql_mode` can leave such a date.
+#[tokio::test]
+async fn a_zero_date_does_not_stop_the_purge() {
+    for consumer in ["tests.other", RAISED] {
+        let world = World::new().await;
+        had_retention(&world, 7).await;
+        store_backlog(&world, 1).await;
+        let insert = format!(
+            "SET sql_mode = '';
+            INSERT INTO processed_messages (consumer, sender, `key`, processed_at, expires_at, token)
+            VALUES ('{consumer}', '', 'imported', '0000-00-00', '2001-01-01', 0)"
+        );
+        world.run(&insert).await;
+        assert_eq!((purge(&world.pool).await.expect(consumer), world.claims().await), (51, 50), "{consumer}");
     }
 }

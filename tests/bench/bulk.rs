@@ -50,7 +50,8 @@ pub(crate) async fn serve<DB: Backend>(pool: &Pool<DB>, kind: Bulk, messages: i6
 
 fn claims(consumer: &'static str, kind: Bulk, count: i64) -> Vec<sqlx::Result<Claim>> {
     let claim = |number| match kind {
-        Bulk::Keys | Bulk::Replay => Claim::new(consumer, random_id()),
+        Bulk::Keys => Claim::new(consumer, random_id()),
+        Bulk::Replay => Claim::new(consumer, random_id()).map(|claim| claim.sender("client")),
         Bulk::Entities => Claim::in_sequence(consumer, random_id(), number),
         Bulk::Offsets | Bulk::RedeliveredOffsets => Claim::in_sequence(consumer, "topic/0", number),
     };

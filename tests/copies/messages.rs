@@ -72,7 +72,7 @@ impl Mode {
             Self::Each => "each",
             Self::JoinEach => "join_each",
         };
-        let keyed = |key: &str| Claim::new(consumer, key).unwrap();
+        let keyed = |key: &str| Claim::new(consumer, key).unwrap().ties(Ties::Skip).allow_replay_without_sender();
         let dated = |key: &str| keyed(key).retention(Duration::from_hours(24));
         let numbered = |entity: &str, number: i64| Claim::in_sequence(consumer, entity, number).unwrap();
         let entry = |key: &str, number: i64| keyed(key).sequence("account", number).consecutive_from(1);

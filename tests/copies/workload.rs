@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use idempotent_runtime::{Claim, deliver_each, join, migrate, position_of, purge};
+use idempotent_runtime::{Claim, Ties, deliver_each, join, migrate, position_of, purge};
 use sqlx::Pool;
 
 use crate::engine::{Engine, rows};
@@ -66,7 +66,9 @@ pub(crate) async fn assert_copied<DB: Engine>(primary: &Pool<DB>, copy: &Pool<DB
     assert_eq!(contents(copy).await, expected, "after the redelivery");
 
     assert_eq!(position_of(copy, "single", "", "order").await.unwrap(), Some(6));
-    let next = Message::new(Claim::new("single", "next").unwrap().sequence("order", 7), "processed");
+    let next =
+        Claim::new("single", "next").unwrap().sequence("order", 7).ties(Ties::Skip).allow_replay_without_sender();
+    let next = Message::new(next, "processed");
     assert_eq!(Mode::Single.deliver(copy, &[next]).await, ["processed"]);
 }
 

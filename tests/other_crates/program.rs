@@ -32,7 +32,7 @@ async fn stored_fingerprints_still_match(pool: &SqlitePool) {
         ("100000000000000000000", "d5312ed17bfbd5c4e03c9fb90d62a5dde5e00b54d55c46e9f4a803aea162b80c"),
         ("[-0]", "d5312ed1d96e74a71dac47ee699122c933371b67cf497222a52e8917219bda07"),
     ] {
-        let claim = Claim::new("stored", text).unwrap();
+        let claim = Claim::new("stored", text).unwrap().allow_replay_without_sender();
         submit(pool, claim.clone()).await.unwrap();
         let update = "UPDATE processed_messages SET fingerprint = unhex(?) WHERE consumer = 'stored'";
         sqlx::query(update).bind(stored).execute(pool).await.unwrap();
@@ -56,7 +56,7 @@ async fn floats_in_tagged_enums_are_replayed(pool: &SqlitePool) {
         Quoted { rate: f64, fee: f32 },
     }
 
-    let claim = Claim::new("quote", 1).unwrap();
+    let claim = Claim::new("quote", 1).unwrap().allow_replay_without_sender();
     let reply = Reply::Quoted { rate: 1.1, fee: 0.1 };
     for expected in [Outcome::Processed(reply), Outcome::Replayed(reply)] {
         assert_eq!(replay(pool, &claim, async |_| Ok::<_, sqlx::Error>(reply)).await.unwrap(), expected);
@@ -80,7 +80,7 @@ async fn a_renamed_field_is_noticed_behind_any_number(pool: &SqlitePool) {
     for quote in [r#"{"status":"Missing"}"#, r#"{"status":"Quoted","rate":1.1}"#] {
         for (field, expected) in [("refunded", "replayed"), ("refund", "duplicate")] {
             let stored = parse(&format!(r#"[{quote},0.1,{},[1.50,1e999],{{"{field}":9}}]"#, u128::MAX));
-            let claim = Claim::new("receipt", (quote, field)).unwrap();
+            let claim = Claim::new("receipt", (quote, field)).unwrap().allow_replay_without_sender();
             replay(pool, &claim, async |_| Ok::<_, sqlx::Error>(stored.clone())).await.unwrap();
 
             let retry = replay(pool, &claim, async |_| Err::<Reply, _>(sqlx::Error::RowNotFound)).await.unwrap();

@@ -23,8 +23,9 @@ use crate::value::{decode, encode};
 /// For a claim without a key, no value is stored, and a repeat gets [`Outcome::Stale`].
 ///
 /// Anyone who sends a known key gets its stored value. So **if a client chooses the key, make its authenticated account the
-/// [`sender`](Claim::sender).** If the handler is deployed, a new sender makes its old messages run again, so first read
-/// [how to add one](crate::guide::tenants#separate-the-tenants-of-a-deployed-handler).
+/// [`sender`](Claim::sender).** A claim with a key and no sender fails with [`sqlx::Error::InvalidArgument`] before the handler
+/// runs, unless it has [`allow_replay_without_sender`](Claim::allow_replay_without_sender), which is also the step for a
+/// deployed handler. A fixed sender such as `"api"` separates no clients, but this function cannot see that it is fixed.
 ///
 /// ```
 /// # async fn example(pool: sqlx::SqlitePool, account: i64, key: &str) -> sqlx::Result<()> {
@@ -69,7 +70,7 @@ where
 
 /// Works like [`deliver_batch`](crate::deliver_batch), and stores each value as [`replay`] does.
 ///
-/// As there, a key that a client chooses needs the client's account as its [`sender`](Claim::sender), or one client can get
+/// As there, a claim with a key needs the client's account as its [`sender`](Claim::sender), or one client could get
 /// another's value. For a claim without a key, no value is stored.
 ///
 /// ```

@@ -6,11 +6,13 @@ use super::sequence;
 use crate::catalog;
 use crate::claim::Claim;
 
-/// Rejects a claim that cannot be delivered.
-pub(crate) fn validate(claim: &Claim) -> sqlx::Result<()> {
+/// Rejects a claim that cannot be delivered. `replays` says whether its duplicates get the stored value.
+pub(crate) fn validate(claim: &Claim, replays: bool) -> sqlx::Result<()> {
     require_retention(claim)?;
     require_ties(claim)?;
-    validate_values(claim)
+    validate_values(claim)?;
+    // This comes last, because a blank sender is empty too, and is the fault of one message.
+    if replays { require_sender(claim) } else { Ok(()) }
 }
 
 /// Rejects a claim whose values are invalid, or contradict each other.
@@ -34,14 +36,32 @@ fn require_retention(claim: &Claim) -> sqlx::Result<()> {
 }
 
 fn require_ties(claim: &Claim) -> sqlx::Result<()> {
-    let has_timestamp = claim.position.as_ref().is_some_and(|position| position.is_timestamp);
-    // With `consecutive_from`, the timestamp itself is the mistake.
-    if has_timestamp && claim.ties.is_none() && claim.consecutive_from.is_none() {
+    // With `consecutive_from`, each number runs once, and a timestamp is itself the mistake.
+    let (Some(position), None, None) = (&claim.position, claim.ties, claim.consecutive_from) else { return Ok(()) };
+    let cause = if position.is_timestamp {
+        "a timestamp as its number"
+    } else if !claim.key.is_empty() {
+        "a key and a `sequence`"
+    } else {
+        return Ok(());
+    };
+    Err(sqlx::Error::InvalidArgument(format!(
+        "a claim of `{}` has {cause}, so it needs `ties`, which decides whether a new message runs if its number equals \
+         the last one. With `.ties(Ties::Skip)`, it is `Stale` and never runs. With `Ties::Run`, which requires a key, \
+         such messages run in the order of their arrival. If the handler is deployed, `Skip` keeps its behaviour: \
+         messages that can share a number were being skipped. Before you change it to `Run`, read the table of edits in \
+         `idempotent_runtime::guide::changing`",
+        claim.consumer
+    )))
+}
+
+fn require_sender(claim: &Claim) -> sqlx::Result<()> {
+    if !claim.key.is_empty() && claim.sender.is_empty() && !claim.allows_replay_without_sender {
         return Err(sqlx::Error::InvalidArgument(format!(
-            "a claim of `{}` has a timestamp as its number, so it needs `ties`, because two events can have the same \
-             time. With `Ties::Skip`, the second is `Stale` and never runs. With `Ties::Run`, which requires a key, \
-             both run in the order of their arrival. If the handler is deployed, `Skip` keeps its behaviour, and `Run` \
-             needs \"Let ties run\" in `idempotent_runtime::guide::changing`",
+            "a claim of `{}` is replayed but has no sender, so a client that sends another's key would get that client's \
+             response. In a new program, add `.sender(…)` with the client's authenticated account. If the handler is \
+             deployed, add `.allow_replay_without_sender()` and not a sender, which would run its old requests again. If \
+             its clients choose the keys, then separate them as `idempotent_runtime::guide::tenants` says",
             claim.consumer
         )));
     }

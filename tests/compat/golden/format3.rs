@@ -107,7 +107,8 @@ pub(crate) async fn refund_all<DB: Database>(
         Claim::new("refunds", "absent")?.fingerprint((None::<u8>, cents)),
         Claim::new("refunds", "nested")?.fingerprint(Some((None::<u8>, cents))),
     ];
-    let claims = claims.map(|claim| Ok(claim.retention(Duration::from_hours(36500 * 24))));
+    let claims =
+        claims.map(|claim| Ok(claim.retention(Duration::from_hours(36500 * 24)).allow_replay_without_sender()));
     let batch = replay_batch(pool, claims, async |_, index| Ok(format!("{index}: {cents} '$$\\\0é"))).await;
     per_message(batch).map(Iterator::collect)
 }

@@ -6,7 +6,7 @@ use idempotent_runtime::{Claim, Ties, UnixMillis, UnixSeconds};
 
 use super::rows::{Rows, backdate, clear};
 use crate::suite::harness::paths::Path;
-use crate::suite::harness::{WEEK, World, claim};
+use crate::suite::harness::{WEEK, World, claim, claim_for};
 
 const TWO_HOURS: Duration = Duration::from_hours(2);
 /// 2100-01-02 03:04:05.678
@@ -145,7 +145,7 @@ async fn the_longest_names_are_stored_whole() {
     let world = World::new().await;
     let consumer: &str = "c".repeat(128).leak();
     let (sender, key, entity) = ("s".repeat(128), "k".repeat(255), "e".repeat(255));
-    let message = Claim::new(consumer, &key).unwrap().sender(&sender).sequence(&entity, 1);
+    let message = claim_for(consumer, &key).sender(&sender).sequence(&entity, 1);
     let messages = [message.clone(), message];
     for path in [Path::Single, Path::Each] {
         let rows = Rows::after(&world, path.deliver_all(&world.pool, &messages)).await;

@@ -11,7 +11,7 @@ use sqlx::{AssertSqlSafe, Executor as _};
 
 use crate::suite::harness::batches::replay_batch;
 use crate::suite::harness::results::labels;
-use crate::suite::harness::{Tx, World, claim};
+use crate::suite::harness::{Tx, World, claim, claim_for};
 use crate::{Db, KEY};
 
 /// The keys and entities of the calls, whose consumer is `tests` and whose sender is `own`.
@@ -27,7 +27,7 @@ fn neighbours() -> Vec<[&'static str; 3]> {
 }
 
 fn message_for([consumer, sender, name]: [&'static str; 3], number: i64) -> Claim {
-    let claim = Claim::new(consumer, name).unwrap().sequence(name, number);
+    let claim = claim_for(consumer, name).sequence(name, number);
     if sender.is_empty() { claim } else { claim.sender(sender) }
 }
 

@@ -30,7 +30,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
-use idempotent_runtime::{Claim, Outcome, deliver, is_transient, join};
+use idempotent_runtime::{Claim, KeyPart, Outcome, Ties, deliver, is_transient, join};
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _, Pool, Transaction};
 use tokio::process::{Child, Command};
@@ -210,7 +210,12 @@ pub(crate) async fn settings<'c>(executor: impl sqlx::Executor<'c, Database = Db
 
 /// Builds a claim for the consumer `tests`.
 pub(crate) fn claim(key: &str) -> Claim {
-    Claim::new("tests", key).unwrap()
+    claim_for("tests", key)
+}
+
+/// Builds a claim that can be replayed as it is, and given a `sequence`.
+pub(crate) fn claim_for(consumer: &'static str, key: impl KeyPart) -> Claim {
+    Claim::new(consumer, key).unwrap().ties(Ties::Skip).allow_replay_without_sender()
 }
 
 /// Delivers a message to a handler.

@@ -6,7 +6,7 @@ use sqlx::Pool;
 use crate::Db;
 use crate::suite::harness::batches::{Results, deliver_batch, replay_batch};
 use crate::suite::harness::results::labels;
-use crate::suite::harness::{Tx, World};
+use crate::suite::harness::{Tx, World, claim_for};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Path {
@@ -54,7 +54,7 @@ impl Path {
     ///
     /// Where a call takes several messages, this one goes between two that have no options, and its row sorts between theirs.
     pub(crate) async fn deliver(self, world: &World, claim: &Claim) -> String {
-        let neighbour = |consumer| Claim::new(consumer, fastrand::u64(..)).unwrap();
+        let neighbour = |consumer| claim_for(consumer, fastrand::u64(..));
         let claims = match self {
             Self::Single | Self::Replay | Self::Join | Self::JoinReplay => vec![claim.clone()],
             _ => vec![neighbour("a.neighbour"), claim.clone(), neighbour("z.neighbour")],
@@ -139,7 +139,7 @@ pub(crate) async fn assert_is_misuse(world: &World, paths: &[Path], claim: &Clai
         assert!(error.to_string().contains(text), "{path:?}: {error}");
         assert_eq!(Disposition::of(&error), Disposition::Retry, "{path:?}");
     }
-    assert_eq!(world.claims().await, 0);
+    assert_eq!((world.claims().await, world.positions().await), (0, 0));
 }
 
 async fn do_nothing(_: &mut Tx<'_>, _: usize) -> sqlx::Result<()> {

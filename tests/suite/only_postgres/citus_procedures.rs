@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use idempotent_runtime::{Claim, Outcome, purge, replay};
 
-use crate::suite::harness::World;
+use crate::suite::harness::{World, claim_for};
 
 /// Returns a SQL block of the section on Citus, counted from 0.
 fn block(index: usize) -> &'static str {
@@ -26,18 +26,18 @@ async fn expiring_in(world: &World, days: u32) -> i64 {
 async fn the_retention_of_one_consumer_is_raised() {
     let world = World::new().await;
     for consumer in ["billing.refunds", "other"] {
-        pay(&world, Claim::new(consumer, 1).unwrap().retention(Duration::ZERO), 5).await;
+        pay(&world, claim_for(consumer, 1).retention(Duration::ZERO), 5).await;
     }
     world.run(block(1)).await;
     assert_eq!((expiring_in(&world, 30).await, purge(&world.pool).await.unwrap()), (1, 1));
-    assert_eq!(pay(&world, Claim::new("billing.refunds", 1).unwrap(), 6).await, Outcome::Replayed(5));
+    assert_eq!(pay(&world, claim_for("billing.refunds", 1), 6).await, Outcome::Replayed(5));
 }
 
 #[tokio::test]
 async fn the_kept_claims_of_one_consumer_are_shortened_once() {
     let world = World::new().await;
     for consumer in ["billing.refunds", "other"] {
-        pay(&world, Claim::new(consumer, 1).unwrap(), 5).await;
+        pay(&world, claim_for(consumer, 1), 5).await;
     }
     for _ in 0..2 {
         world.run(block(2)).await;
@@ -48,7 +48,7 @@ async fn the_kept_claims_of_one_consumer_are_shortened_once() {
 #[tokio::test]
 async fn claims_and_positions_move_to_the_first_tenants_sender() {
     let world = World::new().await;
-    let claim = |consumer, number: i64| Claim::new(consumer, number).unwrap().fingerprint("body").sequence(7, number);
+    let claim = |consumer, number: i64| claim_for(consumer, number).fingerprint("body").sequence(7, number);
     for consumer in ["shop.fulfil", "other"] {
         pay(&world, claim(consumer, 2), 5).await;
     }

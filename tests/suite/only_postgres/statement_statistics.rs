@@ -7,19 +7,19 @@ use servers::Server;
 use sqlx::{Executor as _, PgPool};
 
 use crate::suite::harness::batches::deliver_batch;
-use crate::suite::harness::{Tx, WEEK};
+use crate::suite::harness::{Tx, WEEK, claim_for};
 
 const OK: sqlx::Result<()> = Ok(());
 
 async fn join_twice(tx: &mut Tx<'_>, id: i64) -> sqlx::Result<()> {
-    let inner = async |tx: &mut Tx<'_>| join_replay(tx, &Claim::new("inner", id)?, async |_| OK).await.map(drop);
+    let inner = async |tx: &mut Tx<'_>| join_replay(tx, &claim_for("inner", id), async |_| OK).await.map(drop);
     join(tx, &Claim::new("middle", id)?, inner).await.map(drop)
 }
 
 /// Delivers messages of every kind, each as a new one and as a duplicate.
 async fn send_traffic(pool: &PgPool, round: i64) -> sqlx::Result<()> {
     for _ in 0..2 {
-        let claim = Claim::new("single", round)?.sequence(round, 1).retention(WEEK).occurred_at(SystemTime::now());
+        let claim = claim_for("single", round).sequence(round, 1).retention(WEEK).occurred_at(SystemTime::now());
         replay(pool, &claim, async |_| sqlx::Result::<_>::Ok(round)).await?;
         deliver(pool, &Claim::new("outer", round)?, async |tx| join_twice(tx, round).await).await?;
 
@@ -27,7 +27,7 @@ async fn send_traffic(pool: &PgPool, round: i64) -> sqlx::Result<()> {
         join_twice(&mut tx, -round).await?;
         tx.commit().await?;
 
-        let claims = (0..=round).map(|index| Claim::new("batch", (round, index)));
+        let claims = (0..=round).map(|index| Ok(claim_for("batch", (round, index))));
         deliver_batch(pool, claims, async |tx, _| join_twice(tx, fastrand::i64(..)).await).await?;
     }
     purge(pool).await.map(drop)

@@ -1,6 +1,6 @@
 //! A batch sends its replay values in pieces, because the server needs several times the size of a request.
 
-use idempotent_runtime::{Claim, Outcome, migrate_in};
+use idempotent_runtime::{Outcome, migrate_in};
 use servers::{Cut, FrozenClock, Proxy};
 use sqlx::pool::PoolOptions;
 use sqlx::{Executor as _, PgPool};
@@ -8,7 +8,7 @@ use tokio::time::resume;
 
 use crate::suite::harness::batches::replay_batch;
 use crate::suite::harness::results::labels;
-use crate::suite::harness::{World, record};
+use crate::suite::harness::{World, claim_for, record};
 
 const MESSAGES: usize = 5;
 /// All values fit into one piece.
@@ -31,7 +31,7 @@ fn value(index: usize, size: usize) -> String {
 
 /// Delivers a batch whose handler ends with `statement`. Checks each value that it gets, and labels the results.
 async fn deliver(pool: &PgPool, size: usize, statement: &'static str) -> sqlx::Result<Vec<String>> {
-    let claims = (0..MESSAGES).map(|id| Claim::new("tests", id));
+    let claims = (0..MESSAGES).map(|id| Ok(claim_for("tests", id)));
     let batch = replay_batch(pool, claims, async |tx, index| {
         record(tx, "m").await?;
         tx.execute(statement).await.map(|_| value(index, size))

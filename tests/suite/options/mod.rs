@@ -10,6 +10,7 @@ mod lossy_values;
 mod occurred_at;
 mod payloads;
 mod replay;
+mod replay_sender;
 mod retention;
 mod sequence;
 mod ties;

@@ -13,7 +13,7 @@ use crate::Db;
 use crate::suite::harness::clock::now;
 use crate::suite::harness::paths::{PATHS, Path, assert_is_misuse};
 use crate::suite::harness::results::labels;
-use crate::suite::harness::{WEEK, World, claim, record};
+use crate::suite::harness::{WEEK, World, claim, claim_for, record};
 
 const HOUR: Duration = Duration::from_hours(1);
 
@@ -57,7 +57,7 @@ async fn an_old_version_is_stale_however_old_it_is() {
     let world = World::new().await;
     for (number, age, expected) in [(2, 0, "processed"), (1, 3, "stale"), (3, 0, "processed")] {
         let time = SystemTime::now() - age * HOUR;
-        let claim = Claim::new("tests", number).unwrap().retention(HOUR).occurred_at(time).sequence("order", number);
+        let claim = claim_for("tests", number).retention(HOUR).occurred_at(time).sequence("order", number);
         let outcome = deliver(&world.pool, &claim, async |tx| record(tx, "m").await).await.unwrap();
         assert_eq!(outcome.as_str(), expected);
         // Positions are kept for ever, so a number alone never expires.

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use crate::Db;
-use crate::suite::harness::{World, claim, processed_copies, random, record};
+use crate::suite::harness::{World, claim, claim_for, processed_copies, random, record};
 
 pub(super) struct Order {
     pub(super) id: &'static str,
@@ -285,7 +285,7 @@ async fn a_batch_has_the_same_outcomes_as_single_deliveries() {
             });
             let expected = expected.collect::<Vec<_>>();
             let claim = |&(key, number)| {
-                let claim = Claim::new("tests.model", key).unwrap().sequence(key % 3, number);
+                let claim = claim_for("tests.model", key).sequence(key % 3, number);
                 (claim.sender(round), ())
             };
             let claims = messages.iter().map(claim).collect();

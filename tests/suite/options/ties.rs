@@ -52,10 +52,11 @@ async fn a_tie_runs_only_if_the_attribute_says_so() {
 }
 
 #[tokio::test]
-async fn an_integer_tie_is_skipped_by_default_without_a_key_and_in_a_claim() {
+async fn an_integer_tie_is_skipped_without_a_key_and_by_a_claim_that_says_so() {
     let world = World::new().await;
     for (change @ (key, number), expected) in CHANGES.into_iter().zip(IF_TIES_SKIP) {
-        assert_eq!(Path::Single.deliver(&world, &claim(key).sequence("order", number)).await, expected, "{change:?}");
+        let skipping = Claim::new("tests", key).unwrap().sequence("order", number).ties(Ties::Skip);
+        assert_eq!(Path::Single.deliver(&world, &skipping).await, expected, "{change:?}");
         let outcome = without_key(&world.pool, 1, change).await.unwrap();
         assert_eq!(outcome.as_str(), expected.replace("duplicate", "stale"), "{change:?}");
     }
@@ -104,14 +105,33 @@ async fn ties_run_for_new_keys_only() {
     assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
 }
 
+fn without_ties() -> Claim {
+    Claim::new("tests", "m").unwrap().sender("shop")
+}
+
+#[tokio::test]
+async fn a_claim_with_a_key_and_an_integer_needs_ties_or_consecutive_numbers() {
+    let world = World::new().await;
+    for claim in [
+        without_ties().sequence("order", 5),
+        without_ties().sequence("order", Some(5_u64)),
+        without_ties().sequence("order", serde_json::json!(5)),
+        Claim::of("tests.skip_ties", &[("order", &1), ("change.0", &"a")]).unwrap().sequence("order", 5),
+    ] {
+        assert_is_misuse(&world, &Path::ALL, &claim, "needs `ties`").await;
+    }
+    let consecutive = without_ties().sequence("order", 5).consecutive_from(5);
+    assert_eq!(Path::Single.deliver(&world, &consecutive).await, "processed");
+}
+
 #[tokio::test]
 async fn a_claim_with_a_timestamp_needs_ties() {
     let world = World::new().await;
     let time = UnixSeconds(1_790_000_000);
     for claim in [
-        claim("m").sequence("order", time),
-        claim("m").sequence("order", Some(&time)),
-        claim("m").sequence("order", serde_json::json!(time.0).timestamp()),
+        without_ties().sequence("order", time),
+        without_ties().sequence("order", Some(&time)),
+        without_ties().sequence("order", serde_json::json!(time.0).timestamp()),
         Claim::in_sequence("tests", "order", time).unwrap(),
     ] {
         assert_is_misuse(&world, &Path::ALL, &claim, "needs `ties`").await;

@@ -12,7 +12,7 @@ use sqlx::{Pool, Transaction};
 
 use crate::Db;
 use crate::suite::harness::batches::replay_batch;
-use crate::suite::harness::{World, claim, parents_database};
+use crate::suite::harness::{World, claim, claim_for, parents_database};
 
 const TOKEN: &str = "sk_live_token";
 const CARD: u64 = 4_242_424_242_424_242;
@@ -151,7 +151,7 @@ async fn logs_hold_no_value_and_no_fingerprinted_content() {
     for error in [pay(Some("payment"), 1).await.unwrap_err(), pay(None, CARD).await.unwrap_err()] {
         assert_has_no_secret(&format!("{error} {error:?}"));
     }
-    let other_template = Claim::new("tests.pay_by_card", "payment").unwrap().fingerprint(CARD);
+    let other_template = claim_for("tests.pay_by_card", "payment").fingerprint(CARD);
     replay(&pool, &other_template, async |_| Ok::<_, sqlx::Error>(String::new())).await.unwrap();
     pool.close().await;
 

@@ -66,7 +66,7 @@ pub(super) struct Messages<T, E> {
 }
 
 impl<T, E: From<sqlx::Error>> Messages<T, E> {
-    pub(super) fn new(claims: Vec<sqlx::Result<Claim>>) -> Self {
+    pub(super) fn new(claims: Vec<sqlx::Result<Claim>>, replays: bool) -> Self {
         let first = claims.iter().flatten().next();
         let span = first.map_or_else(Span::none, |first| telemetry::batch_span(first, claims.len()));
         let successors = successors(&claims);
@@ -74,7 +74,7 @@ impl<T, E: From<sqlx::Error>> Messages<T, E> {
         let admit = |(index, claim): (usize, sqlx::Result<Claim>)| match claim {
             Ok(mut claim) => {
                 claim.index = reported_index(index);
-                let failure = validate(&claim).err().map(Failure::from);
+                let failure = validate(&claim, replays).err().map(Failure::from);
                 (
                     Some(Pending {
                         span: telemetry::message_span(&claim),

@@ -40,10 +40,11 @@ where
     F: AsyncFnOnce(&mut Transaction<'_, DB>, usize) -> Result<T, E> + Clone,
 {
     let codec = codec.as_ref();
-    let mut progress = Progress::<DB, T, E>::new(pool, claims);
+    let replays = codec.is_some();
+    let mut progress = Progress::<DB, T, E>::new(pool, claims, replays);
     while let Some((group, mut run)) = progress.next_group() {
         let mut delivery = Delivery::new(&group.claims, Mode::Batch, progress.messages.span.clone());
-        delivery.replays = codec.is_some();
+        delivery.replays = replays;
         delivery.batch_lock_wait = run.lock_wait;
         let pass = Pass { group: &group, run: &mut run, codec, handler: handler.clone() };
         let call = Call::new(delivery, None);

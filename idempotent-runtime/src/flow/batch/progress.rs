@@ -42,10 +42,10 @@ pub(super) struct Progress<'p, DB: Database, T, E> {
 }
 
 impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
-    pub(super) fn new(pool: &'p Pool<DB>, claims: Vec<sqlx::Result<Claim>>) -> Self {
+    pub(super) fn new(pool: &'p Pool<DB>, claims: Vec<sqlx::Result<Claim>>, replays: bool) -> Self {
         Self {
             pool,
-            messages: Messages::new(claims),
+            messages: Messages::new(claims, replays),
             next: 0,
             plan: Plan::default(),
             repeated: Vec::new(),

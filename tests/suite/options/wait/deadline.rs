@@ -18,7 +18,7 @@ use crate::Db;
 use crate::suite::harness::batches::each_result;
 use crate::suite::harness::held_claims::hold;
 use crate::suite::harness::paths::PATHS;
-use crate::suite::harness::{Tx, World, advance_clock, claim, claim_in, counting_attempts};
+use crate::suite::harness::{Tx, World, advance_clock, claim, claim_for, claim_in, counting_attempts};
 
 /// Delivers the message `held`.
 type Call = fn(&Pool<Db>) -> LocalBoxFuture<'_, sqlx::Result<()>>;
@@ -181,9 +181,8 @@ async fn only_deliveries_of_one_message_or_entity_share_a_queue() {
     let world = World::with(PoolOptions::new().max_connections(1)).await;
     let _only_connection = world.pool.acquire().await.unwrap();
     let keyed = |[consumer, sender, key]: [&'static str; 3]| Claim::new(consumer, key).unwrap().sender(sender);
-    let sequenced = |[consumer, sender, entity]: [&'static str; 3]| {
-        Claim::new(consumer, "m").unwrap().sender(sender).sequence(entity, 1)
-    };
+    let sequenced =
+        |[consumer, sender, entity]: [&'static str; 3]| claim_for(consumer, "m").sender(sender).sequence(entity, 1);
     pause();
     for message in [keyed, sequenced] {
         let delivery = async |parts| deliver(&world.pool, &message(parts), async |_| Ok(())).await;

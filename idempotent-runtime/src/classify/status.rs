@@ -20,7 +20,7 @@ const SERVICE_UNAVAILABLE: u16 = 503;
 /// | error | status | the client should |
 /// |---|---|---|
 /// | [`Error::InProgress`], [`Error::SequenceGap`] | 409 | retry later with the same key |
-/// | [`Error::FingerprintMismatch`] | 422 | use a new key for a new request |
+/// | [`Error::FingerprintMismatch`] | 422 | take it that a request with this key has taken effect, and use a new key only for a separate one |
 /// | any other [transient](is_transient) error | 503 | retry later with the same key |
 /// | a [dead letter](Disposition::of) that the request caused | 400 | correct the request |
 /// | everything else | 500 | report it; a retry is unlikely to help, and [can repeat writes](crate::guide::errors#errors-that-are-reported-only-once) |

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use idempotent_runtime::{Disposition, purge};
+use idempotent_runtime::{Disposition, Error, position_of, purge, testing};
 use sqlx::pool::PoolOptions;
 use sqlx::{Executor as _, Sqlite};
 use tokio::time::timeout;
 
-use crate::suite::harness::{World, beginning_with, deliver_to, drop_after, record};
+use crate::suite::harness::paths::Path;
+use crate::suite::harness::{World, beginning_with, claim, deliver_to, drop_after, record};
 
 #[tokio::test]
 async fn busy_timeout_returns_sqlite_busy() {
@@ -57,13 +58,41 @@ async fn in_memory_database_survives_cancelled_deliveries() {
 }
 
 #[tokio::test]
-async fn connection_recovers_from_a_transaction_left_open() {
+async fn a_purge_recovers_from_a_transaction_left_open() {
     let world = World::with(PoolOptions::new().max_connections(1)).await;
     world.run("INSERT INTO processed_messages VALUES ('old', '', 'm', '', '2000-01-01', 0, NULL, NULL)").await;
     world.pool.execute("BEGIN").await.unwrap();
     assert_eq!(purge(&world.pool).await.unwrap(), 1);
-    world.pool.execute("BEGIN").await.unwrap();
-    world.deliver("m").await.unwrap_err();
     assert!(world.deliver("m").await.unwrap().is_processed());
-    assert_eq!(world.claims().await, 1);
+}
+
+#[tokio::test]
+async fn a_transaction_left_open_is_named_as_the_cause_and_rolled_back() {
+    let world = World::with(PoolOptions::new().max_connections(1)).await;
+    let pool = &world.pool;
+    let deliveries = [claim("a"), claim("b").wait(Duration::from_secs(1))];
+    for begin in ["BEGIN", "SAVEPOINT mine"] {
+        let leave_open = async || {
+            pool.execute(begin).await.unwrap();
+            pool.execute("INSERT INTO effects VALUES ('abandoned')").await.unwrap();
+        };
+        let mut errors = Vec::new();
+        for path in [Path::Single, Path::Replay, Path::Each, Path::Batch] {
+            for claim in &deliveries {
+                leave_open().await;
+                errors.push(path.deliver_all(pool, std::slice::from_ref(claim)).await.unwrap_err());
+            }
+        }
+        leave_open().await;
+        errors.push(position_of(pool, "tests", "", "order").await.unwrap_err());
+        leave_open().await;
+        errors.push(testing::stored(pool).await.unwrap_err());
+
+        for error in errors {
+            assert!(Error::find(&error).is_none() && error.to_string().contains("transaction left open"), "{error}");
+            assert_eq!(Disposition::of(&error), Disposition::Retry);
+        }
+    }
+    assert!(world.deliver("a").await.unwrap().is_processed());
+    assert_eq!(world.effect_ids().await, ["a"]);
 }

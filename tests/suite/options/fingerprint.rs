@@ -27,6 +27,36 @@ async fn pay_unchecked(tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<(
     record(tx, id).await
 }
 
+#[derive(serde::Serialize)]
+struct Refund {
+    reason: &'static str,
+    lines: Vec<u32>,
+}
+
+impl Refund {
+    /// The method that the compiler's error advises for a struct.
+    fn to_json(&self) -> Value {
+        json!(self)
+    }
+}
+
+#[idempotent(key = "{id}", fingerprint = "{request.to_json()}")]
+async fn refund(tx: &mut Transaction<'_, Db>, id: &str, request: Refund) -> sqlx::Result<()> {
+    record(tx, id).await
+}
+
+#[tokio::test]
+async fn a_struct_is_compared_as_json_and_a_mismatch_says_that_the_request_took_effect() {
+    let world = World::new().await;
+    let send = async |reason, lines: [u32; 2]| refund(&world.pool, "m", Refund { reason, lines: lines.into() }).await;
+    assert!(send("broken", [1, 2]).await.unwrap().is_processed());
+    assert!(send("broken", [1, 2]).await.unwrap().is_duplicate());
+    assert_mismatch(send("broken", [1, 3]).await);
+    let error = send("damaged", [1, 2]).await.unwrap_err();
+    let text = Error::find(&error).unwrap().to_string();
+    assert!(text.starts_with("a request with this key has already taken effect"), "{text}");
+}
+
 #[track_caller]
 fn assert_mismatch<T: std::fmt::Debug>(result: sqlx::Result<T>) {
     let error = result.unwrap_err();

@@ -43,6 +43,16 @@ struct CreditGranted {
     kind: Kind,
 }
 
+/// Written in a body, these calls would trigger lints, whose fixes would replace the whole template.
+///
+/// # Errors
+///
+/// Returns database errors.
+#[idempotent(key = "{id.to_string()}:{part.clone()}")]
+pub async fn linted_calls(tx: &mut SqliteTransaction<'_>, id: String, part: u8) -> Nothing {
+    sqlx::query("SELECT ?, ?").bind(id).bind(part).execute(&mut **tx).await.map(drop)
+}
+
 /// Documented.
 ///
 /// # Errors

@@ -89,10 +89,12 @@ async fn select(tx: &mut SqliteTransaction<'_>, text: &str) -> sqlx::Result<Stri
 }
 
 async fn without_the_attribute(pool: &SqlitePool, events: &[Event], note: &str) -> sqlx::Result<()> {
-    use idempotent_runtime::{deliver, deliver_batch, join, join_each, join_replay, replay, replay_batch};
+    use idempotent_runtime::{Template, deliver, deliver_batch, join, join_each, join_replay, replay, replay_batch};
 
     let claim = Claim::new("spawned", note)?;
     deliver(pool, &claim, async |tx| select(tx, note).await).await?;
+    deliver(pool, &Claim::new("spawned", Template::new("note-{note}", &[&note])?)?, async |tx| select(tx, note).await)
+        .await?;
     replay(pool, &claim, async |tx| select(tx, note).await).await?;
 
     let claims = events.iter().map(|event| Claim::new("spawned", &event.id));

@@ -37,7 +37,7 @@ fn claim(row: usize, event: &Event) -> Claim {
     let lines: Vec<_> = lines.skip_while(|line| !line.starts_with("|---")).skip(1 + row).collect();
     let rest = lines.concat();
     let option = |name: &str| rest.split_once(&format!("{name} = \"")).expect(name).1.split_once('"').unwrap().0;
-    let field = |placeholder| -> &dyn KeyPart {
+    let field = |placeholder| -> &(dyn KeyPart + Sync) {
         match placeholder {
             "{event_id}" => &event.id,
             "{event_type}" => &event.kind,

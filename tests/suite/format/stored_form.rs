@@ -165,11 +165,11 @@ async fn a_newtype_or_an_option_escapes_a_tuple_or_a_template_again() -> sqlx::R
     let world = World::new().await;
     let pair = ("a b", 1);
     let template = Template::new("{name}:{number}", &[&pair.0, &pair.1])?;
-    for (id, part) in [("tuple", &pair as &dyn KeyPart), ("template", &template)] {
+    for (id, part) in [("tuple", &pair as &(dyn KeyPart + Sync)), ("template", &template)] {
         assert_eq!(Claim::new("tests", part)?.stored_key()?, "a%20b:1");
         deliver(&world.pool, &claim(id).fingerprint(part), async |_| OK).await?;
 
-        for wrapped in [&Wrapped(part) as &dyn KeyPart, &Some(part)] {
+        for wrapped in [&Wrapped(part) as &(dyn KeyPart + Sync), &Some(part)] {
             assert_eq!(Claim::new("tests", wrapped)?.stored_key()?, "a%2520b:1");
             let in_template = |value| Claim::new("tests", Template::new("{pair}", &[value])?);
             assert_eq!(in_template(wrapped)?.stored_key()?, in_template(part)?.stored_key()?);

@@ -5,7 +5,7 @@ use crate::key::{KeyPart, Template, shape};
 
 #[test]
 fn every_escape_keeps_its_meaning() {
-    let cases: [(&str, &[&dyn KeyPart], &str); _] = [
+    let cases: [(&str, &[&(dyn KeyPart + Sync)], &str); _] = [
         ("fixed", &[], "fixed"),
         ("{{a}}", &[], "{a}"),
         ("}}{{{{}}}}", &[], "}{{}}"),

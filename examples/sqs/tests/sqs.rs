@@ -1,11 +1,14 @@
 //! Runs the consumer against PostgreSQL and Moto, an SQS emulator.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use aws_sdk_sqs::Client;
+use aws_sdk_sqs::error::SdkError;
 use aws_sdk_sqs::types::QueueAttributeName as Attribute;
 use servers::{ACCOUNT, Broker, BrokerTest, MISSING_ACCOUNT, PostgresFixture, Proxy, Server, Service};
+use tokio::net::TcpListener;
 use tokio::sync::OnceCell;
 use tokio::time::sleep;
 
@@ -171,4 +174,17 @@ async fn a_message_whose_deliveries_never_finish_becomes_a_dead_letter() {
     setup.start_consumer().await;
     setup.wait_until_settled(0, 1).await;
     assert_eq!(setup.counts().await, "1 messages, 1 failing, 0 kills, 0 effects");
+}
+
+#[tokio::test]
+async fn a_request_to_a_silent_server_ends_after_30_seconds_in_all() {
+    let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = client::client(&format!("http://{}", server.local_addr().unwrap()));
+    let request = tokio::spawn(client.list_queues().send());
+    let (connection, _) = server.accept().await.unwrap();
+    connection.readable().await.unwrap();
+
+    tokio::time::pause();
+    let ended = tokio::time::timeout(Duration::from_secs(31), request).await.expect("the request should have ended");
+    assert_matches!(ended.unwrap(), Err(SdkError::TimeoutError(_)));
 }

@@ -2,9 +2,6 @@
 
 use servers::{Database, Server};
 
-use crate::trial::Setup;
-use crate::{Result, constraints, latency};
-
 /// Restores the defaults that the test servers override for speed.
 const POSTGRES_OPTIONS: &str = "-c fsync=on -c deadlock_timeout=1s";
 const MARIADB_OPTIONS: &str = "--loose-debug-no-sync=0 --innodb-buffer-pool-size=4G";
@@ -40,7 +37,7 @@ impl Engine {
 /// An empty database that syncs every commit. Dropping it stops its server.
 pub(crate) struct Instance {
     database: Database,
-    server: Option<Server>,
+    pub(crate) server: Option<Server>,
 }
 
 impl Instance {
@@ -52,7 +49,7 @@ impl Instance {
         }
     }
 
-    async fn mariadb_with_binary_log() -> Self {
+    pub(crate) async fn mariadb_with_binary_log() -> Self {
         let options = format!("{MARIADB_OPTIONS} --log-bin=binlog --sync-binlog=1");
         Self::on(Server::own_mariadb_with(&options).await).await
     }
@@ -63,36 +60,5 @@ impl Instance {
 
     pub(crate) fn url(&self) -> &str {
         self.database.url()
-    }
-}
-
-/// The databases of one engine. Each [`Setup`] is prepared when a trial first needs it.
-pub(crate) struct Setups {
-    local: Instance,
-    binary_log: Option<Instance>,
-    urls: Vec<(Setup, String)>,
-}
-
-impl Setups {
-    pub(crate) async fn start(engine: Engine) -> Self {
-        Self { local: Instance::start(engine).await, binary_log: None, urls: Vec::new() }
-    }
-
-    pub(crate) async fn url(&mut self, setup: Setup) -> Result<String> {
-        if let Some((_, url)) = self.urls.iter().find(|(prepared, _)| *prepared == setup) {
-            return Ok(url.clone());
-        }
-        let url = match setup {
-            Setup::Local => self.local.url().to_owned(),
-            Setup::Remote => latency::start_proxy(self.local.url())?,
-            Setup::BinaryLog => self.binary_log.insert(Instance::mariadb_with_binary_log().await).url().to_owned(),
-            Setup::Constraints(constraints) => {
-                let database = self.local.server.as_ref().ok_or("constraints need a server")?.database().await;
-                constraints::create(database.url(), constraints).await?;
-                database.url().to_owned()
-            }
-        };
-        self.urls.push((setup, url.clone()));
-        Ok(url)
     }
 }

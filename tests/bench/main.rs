@@ -23,6 +23,7 @@ mod options;
 mod programs;
 mod report;
 mod rounds;
+mod setups;
 mod throughput;
 mod trial;
 mod turns;

@@ -9,9 +9,10 @@ use sqlx::Pool;
 
 use crate::backend::Backend;
 use crate::child::Urls;
-use crate::engine::{Engine, Setups};
+use crate::engine::Engine;
 use crate::group::{Group, Timing};
 use crate::report::Samples;
+use crate::setups::Setups;
 use crate::trial::{Method, Sample, Trial};
 use crate::{Result, bulk, throughput};
 

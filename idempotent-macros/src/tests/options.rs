@@ -39,7 +39,7 @@ fn each_value_reaches_the_runtime() {
         (r#"consumer = "shop.grant""#, "has_default_name:false,"),
         (r#"retention = "1s""#, "retention:::core::option::Option::Some(1),"),
         (r#"retention = "6min""#, "retention:::core::option::Option::Some(360),"),
-        ("", "has_occurred_at:false,revision:1i64,"),
+        ("", "has_occurred_at:false,has_replay:false,revision:1i64,"),
         (r#"retention = "1s", occurred_at = "version""#, "has_occurred_at:true,"),
         ("revision = 1", "revision:1i64,"),
         ("revision = 20270105", "revision:20270105i64,"),

@@ -6,7 +6,7 @@ use sqlx::Transaction;
 
 use crate::Db;
 use crate::suite::harness::batches::deliver_batch;
-use crate::suite::harness::{World, claim, record};
+use crate::suite::harness::{World, claim, claim_for, record};
 
 #[track_caller]
 fn assert_invalid<T>(result: sqlx::Result<T>, name: &str) {
@@ -36,7 +36,7 @@ async fn only_visible_ascii_is_valid_at_any_place_in_a_name() {
 async fn every_call_refuses_a_shared_name_and_an_invalid_claim() {
     let world = World::new().await;
     // `consumers.rs` has the two handlers.
-    let shared = Claim::new("tests.shared", 1).unwrap();
+    let shared = claim_for("tests.shared", 1);
     for (refused, variant) in [(shared, "ConsumerCollision"), (claim("m").sender(" "), "MissingKey")] {
         let refused = refused.sequence("a", 1);
         let after_a_valid_one = || vec![(claim("valid"), ()), (refused.clone(), ())];

@@ -13,7 +13,7 @@ use crate::suite::harness::batches::replay_batch;
 use crate::suite::harness::cancelled_join::{cancel_join, inner_claims};
 use crate::suite::harness::paths::Path;
 use crate::suite::harness::results::labels;
-use crate::suite::harness::{Tx, World, claim, deliver_to, record};
+use crate::suite::harness::{Tx, World, claim, claim_for, deliver_to, record};
 
 tokio::task_local! {
     static DATABASE: String;
@@ -43,7 +43,7 @@ impl Tenants {
     /// Has tenant `a` read a claim and a position, and store a value.
     async fn serve_a(&self) {
         let work = async {
-            let message = Claim::new("first", fastrand::u64(..)).unwrap();
+            let message = claim_for("first", fastrand::u64(..));
             replay(&self.pool, &message, async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
             testing::stored(&self.pool).await.unwrap();
             position_of(&self.pool, "tests", "", "none").await.unwrap();

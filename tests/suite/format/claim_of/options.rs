@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idempotent_runtime::{Claim, Outcome, UnixSeconds, deliver, idempotent, replay};
+use idempotent_runtime::{Claim, Outcome, Ties, UnixSeconds, deliver, idempotent, replay};
 use sqlx::Transaction;
 
 use crate::Db;
@@ -82,7 +82,8 @@ async fn an_imported_value_is_replayed() {
 #[tokio::test]
 async fn settling_by_hand_replaces_the_retention_and_adds_the_sequence() {
     let world = World::new().await;
-    let settled = claim_of_everything().unwrap().retention(Duration::from_hours(36_500 * 24)).sequence("a", 5);
+    let settled =
+        claim_of_everything().unwrap().retention(Duration::from_hours(36_500 * 24)).sequence("a", 5).ties(Ties::Skip);
     let rows = Rows::after(&world, Box::pin(import(&world, Ok(settled)))).await;
     assert_eq!(rows.claims, ["tests.of_everything | eu | 1 | now | now+36500d | random | NULL | NULL"]);
     assert_eq!(rows.positions, ["tests.of_everything | eu | a | 5 | now | random"]);

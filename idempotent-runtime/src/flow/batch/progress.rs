@@ -42,10 +42,10 @@ pub(super) struct Progress<'p, DB: Database, T, E> {
 }
 
 impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
-    pub(super) fn new(pool: &'p Pool<DB>, claims: Vec<sqlx::Result<Claim>>) -> Self {
+    pub(super) fn new(pool: &'p Pool<DB>, claims: Vec<sqlx::Result<Claim>>, replays: bool) -> Self {
         Self {
             pool,
-            messages: Messages::new(claims),
+            messages: Messages::new(claims, replays),
             next: 0,
             plan: Plan::default(),
             repeated: Vec::new(),
@@ -231,7 +231,7 @@ mod tests {
     async fn a_group_on_sqlite_has_at_most_a_hundred_thousand_messages() {
         let pool = SqlitePool::connect_lazy("sqlite::memory:").unwrap();
         let claims = vec![Claim::new("tests", "m").unwrap(); 100_001];
-        let mut progress = Progress::<_, (), sqlx::Error>::new(&pool, claims.into_iter().map(Ok).collect());
+        let mut progress = Progress::<_, (), sqlx::Error>::new(&pool, claims.into_iter().map(Ok).collect(), false);
         let (group, _) = progress.next_group().unwrap();
         assert_eq!(group.claims.len(), 100_000);
     }

@@ -316,11 +316,15 @@ where
         }
     }
 
+    /// Returns the messages to rerun. Message 6 is one only if it shares the transaction, or a sequence.
+    fn undone(&self) -> &'static [i64] {
+        let has_sequence = self.case.outer.has_sequence() || self.case.inner.has_sequence();
+        if has_sequence || matches!(self.case.call, Call::Batch) { self.case.arrivals } else { &[5] }
+    }
+
     /// The steps for a rerun, up to the delivery.
     async fn undo(&self, mistake: Option<Mistake>) {
-        // Message 6 needs a repair only if it shares the transaction, or a sequence.
-        let has_sequence = self.case.outer.has_sequence() || self.case.inner.has_sequence();
-        let undone = if has_sequence || matches!(self.case.call, Call::Batch) { self.case.arrivals } else { &[5] };
+        let undone = self.undone();
         let mut handlers = self.handlers().to_vec();
         let mut kept_writes = "name IN ('audit', 'ship', 'mail')".to_owned();
         if mistake == Some(Mistake::KeepInnerHandler) {
@@ -353,10 +357,10 @@ where
         }
     }
 
-    /// Delivers message 5, and message 6 if it has no effect. Otherwise its claims may have been purged.
+    /// Delivers message 5, and message 6 if it was undone or had not arrived.
     async fn redeliver(&self, mistake: Option<Mistake>) -> sqlx::Result<()> {
-        let is_gone = self.case.obstacle == Some(Obstacle::LaterMessageIsGone);
-        let messages: &[i64] = if is_gone || self.has_write(6, "b").await { &[5] } else { &[5, 6] };
+        let is_undone = self.case.obstacle.is_none() && self.undone().contains(&6);
+        let messages: &[i64] = if is_undone || !self.case.arrivals.contains(&6) { &[5, 6] } else { &[5] };
         if !matches!(self.case.call, Call::Between) || mistake == Some(Mistake::RepeatFinishedHandler) {
             return self.send(messages, false).await;
         }

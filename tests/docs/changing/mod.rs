@@ -175,7 +175,7 @@ async fn the_table_says_what_happens_to_earlier_messages() {
         assert_eq!(run(&pool, after).await.unwrap().as_str(), expected, "{edit}");
         assert_eq!(purge(&pool).await.unwrap(), 0, "{edit}");
     }
-    let with_replay = replay(&pool, &message(), async |_| Ok::<_, sqlx::Error>(1)).await;
+    let with_replay = replay(&pool, &message().allow_replay_without_sender(), async |_| Ok::<_, sqlx::Error>(1)).await;
     assert_eq!(with_replay.unwrap(), Outcome::Duplicate);
 }
 
@@ -220,7 +220,9 @@ async fn an_integer_number_keeps_old_and_new_instances_in_one_order() {
 async fn a_prefix_keeps_a_fingerprint_of_another_type_from_rejecting_retries() {
     const BODY: &[u8] = br#"{"cents":500}"#;
     let db = Fixture::new().await;
-    let old_instance = async |claim: Claim| replay(&db.app, &claim, async |_| Ok::<_, sqlx::Error>(-1)).await;
+    let old_instance = async |claim: Claim| {
+        replay(&db.app, &claim.allow_replay_without_sender(), async |_| Ok::<_, sqlx::Error>(-1)).await
+    };
     old_instance(claim("api.pay", "old").fingerprint(BODY)).await.unwrap();
 
     let body = json!({"cents": 500});

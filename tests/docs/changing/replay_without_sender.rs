@@ -24,9 +24,8 @@ async fn with_sender(tx: &mut PgTransaction<'_>, account: i64, key: &str) -> sql
 
 /// The deployed version of that handler, with the `allow`.
 async fn without_sender(db: &Fixture, account: i64, key: &str) -> Outcome<i64> {
-    replay(&db.app, &Claim::new("clients.order", key).unwrap(), async |tx| invoice(tx, account, key).await)
-        .await
-        .unwrap()
+    let claim = Claim::new("clients.order", key).unwrap().allow_replay_without_sender();
+    replay(&db.app, &claim, async |tx| invoice(tx, account, key).await).await.unwrap()
 }
 
 #[idempotent(key = "{account}:{key}", replay, allow(replay_without_sender))]

@@ -19,7 +19,7 @@ where
     let pool = Pool::<DB>::connect(database.url()).await.unwrap();
     migrate(&pool).await.unwrap();
     for version in [1, 3] {
-        assert_runs_once(&pool, event(version), 100 + version).await;
+        assert_runs_once(&pool, event(version).allow_replay_without_sender(), 100 + version).await;
     }
     run(&pool, claim("other", "evt_1").sequence(7, 1).ties(Ties::Skip)).await.unwrap();
 

@@ -55,8 +55,9 @@ pub(super) struct Messages<T, E> {
     pub(super) span: Span,
     pub(super) pending: Vec<Option<Pending<E>>>,
     results: Vec<Option<Result<Outcome<T>, E>>>,
-    /// Whether a result reports something that a redelivery would not report again.
-    pub(super) must_be_returned: bool,
+    /// Whether a handler has ended its group's transaction. A redelivery may not show that again, so the messages'
+    /// results must reach the caller even if the database then fails.
+    pub(super) has_ended_early: bool,
     /// A copy of the first dead letter that a redelivery would hide.
     reported_once: Option<sqlx::Error>,
     /// Whether a message has a transient error that did not come from the handler.
@@ -92,7 +93,7 @@ impl<T, E: From<sqlx::Error>> Messages<T, E> {
             span,
             pending,
             results,
-            must_be_returned: false,
+            has_ended_early: false,
             reported_once: None,
             has_transient_error,
             panic: None,
@@ -136,7 +137,7 @@ impl<T, E: From<sqlx::Error>> Messages<T, E> {
 
     /// Ends the batch after a database failure: with that error alone, or else by failing each remaining message.
     pub(super) fn abort(&mut self, error: sqlx::Error) {
-        if self.must_be_returned {
+        if self.has_ended_early {
             for index in 0..self.pending.len() {
                 let Some(message) = &mut self.pending[index] else { continue };
                 message.failure.get_or_insert_with(|| copy_outage(&error).into());

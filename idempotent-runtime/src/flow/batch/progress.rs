@@ -126,7 +126,7 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
         let ending = run.ending::<DB>(delivery, own_error);
         let library_error = own_error.and_then(|error| Error::find(error));
         self.has_waited |= matches!(library_error, Some(Error::InProgress { .. }));
-        self.messages.must_be_returned |= matches!(ending, Ending::EndedEarly { .. } | Ending::CommittedEarly);
+        self.messages.has_ended_early |= matches!(ending, Ending::EndedEarly { .. } | Ending::CommittedEarly);
 
         if let Some(index) = self.provisional.take()
             && let Some(message) = &mut self.messages.pending[index]

@@ -26,8 +26,11 @@ pub(super) const BEGIN_GROUP: &str = "
     SAVEPOINT _sqlx_savepoint_2;
     DECLARE idempotent_group NO SCROLL CURSOR FOR SELECT";
 
-/// An open subtransaction holds one of these locks from the first write inside it. Six belong to the transaction and to
-/// [`BEGIN_GROUP`].
+/// Counts the savepoints that handlers have left open.
+///
+/// The transaction, and each open savepoint in it, holds one `transactionid` lock from the first write inside it. Six of
+/// those are not the handlers': one for the transaction, and one for each of the five `SAVEPOINT`s in [`BEGIN_GROUP`].
+/// Before a handler has written, there are fewer.
 pub(super) const COUNT_SAVEPOINTS: &str = "
     SELECT greatest(count(*) - 6, 0) FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'transactionid'";
 

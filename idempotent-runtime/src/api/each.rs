@@ -8,7 +8,7 @@ use crate::flow::call::Call;
 use crate::flow::process::process;
 use crate::flow::report::report_each;
 use crate::outcome::Batch;
-use crate::pipeline::nesting::reported_index;
+use crate::pipeline::join::frame::reported_index;
 
 /// Claims `messages` in one transaction, and calls `handler` once with those that are new, in input order.
 ///

@@ -55,7 +55,7 @@ use crate::store::errors::{Fault, fault};
 /// connections, timeouts and this library's errors are still recognised. `WorkerCrashed`, and an `Io` error of another
 /// kind, such as a failed DNS lookup, then count as unknown errors.
 // This is more than advice to callers: the library steers by it too, so a code that becomes transient changes deliveries.
-// `pipeline/savepoint.rs` takes a transient error for a lost connection or a deadlock, and says so in the error of a `join`.
+// `pipeline/join/savepoint.rs` takes a transient error for a lost connection or a deadlock, and says so in the error of a `join`.
 // `flow/batch/abandoned.rs` keeps waiting after one, and `flow/batch/messages.rs` copies one as a lost connection.
 #[must_use]
 pub fn is_transient(error: &(dyn StdError + 'static)) -> bool {

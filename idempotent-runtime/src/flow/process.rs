@@ -12,7 +12,7 @@ use super::call::Call;
 use crate::database::{BoxedSteps as _, Database, Joinable};
 use crate::pipeline::attempt::{Attempts, Next};
 use crate::pipeline::delivery::{Delivery, Work};
-use crate::pipeline::nesting::Running;
+use crate::pipeline::join::running::Running;
 use crate::telemetry::InFlight;
 
 /// Runs `handler` in a transaction that claims the messages, unless none of them is new.

@@ -8,8 +8,7 @@
 //! | `claims`, `duplicates`, `input_order`, `sequence`, `expiry` | insert the claims, and decide which messages run |
 //! | `commit` | commit or roll back |
 //! | `outlived` | recognises a handler that went on after its transaction had ended |
-//! | `savepoint` | replaces `attempt` and `commit` in the caller's transaction |
-//! | `nesting` | connects a delivery to the handler that started it |
+//! | `join` | replaces `attempt` and `commit` in the caller's transaction |
 //! | `batch` | split a batch into transactions |
 //! | `pools` | what the process keeps for each pool |
 
@@ -21,10 +20,9 @@ pub(crate) mod delivery;
 mod duplicates;
 mod expiry;
 mod input_order;
-pub(crate) mod nesting;
+pub(crate) mod join;
 mod outlived;
 mod pools;
-pub(crate) mod savepoint;
 mod sequence;
 pub(crate) mod validation;
 pub(crate) mod waiting;

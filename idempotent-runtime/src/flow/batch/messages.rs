@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::flow::call::DeliveryError;
 use crate::flow::report::{report_failure, report_message};
 use crate::outcome::Outcome;
-use crate::pipeline::nesting::reported_index;
+use crate::pipeline::join::frame::reported_index;
 use crate::pipeline::validation::validate;
 use crate::store::rows::PrimaryKey;
 use crate::telemetry::{self, Cause};

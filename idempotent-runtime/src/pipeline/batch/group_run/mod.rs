@@ -12,7 +12,7 @@ use super::contention::{Contention, SAVING_PER_MESSAGE, Sharing};
 use super::reasons;
 use super::subtransactions::Usage;
 use crate::pipeline::delivery::{Verdict, Work};
-use crate::pipeline::nesting::count_joins;
+use crate::pipeline::join::frame::count_joins;
 use crate::store::batch::{BatchStore, Boundaries, CONTENTION_THRESHOLD, Checking, Reason};
 use crate::store::errors::ErrorClass;
 use crate::store::interface::Condition;

@@ -1,4 +1,4 @@
-//! The state of a running handler, and which handler the thread is polling.
+//! The state of a running handler. While a handler is being polled, its frame is the thread's current one.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ pub(crate) struct Frame {
     open_joins: Mutex<BTreeMap<i64, Option<Witness>>>,
     /// How many deliveries have joined its transaction, at any depth. Only the outermost frame counts them.
     pub(super) joins: AtomicUsize,
-    /// The highest number that an unfinished one of those has. See [`OpenJoin`](super::OpenJoin).
+    /// The highest number that an unfinished one of those has. See [`OpenJoin`](super::open_join::OpenJoin).
     pub(super) last_number: AtomicUsize,
     /// Who ends the transaction. Only the outermost frame knows this, and holds the two flags that follow.
     pub(crate) owner: Owner,

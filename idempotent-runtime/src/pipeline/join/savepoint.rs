@@ -3,6 +3,9 @@
 //! A savepoint takes the place of both the transaction and its sentinel. It is plain SQL, because sqlx rolls back the
 //! outer transaction if a nested `begin()` is cancelled. Until the savepoint has ended, `on_drop` says what to roll back if
 //! the delivery is dropped.
+//!
+//! A *level* is a nested transaction that sqlx counts, such as one from `begin()`. The savepoint is not one. But in the
+//! application's transaction on MySQL and MariaDB, `on_drop` opens a level inside it, because `Drop` can roll back nothing else.
 
 use std::sync::atomic::Ordering;
 
@@ -30,8 +33,8 @@ use crate::store::timeout::{CLEANUP_TIMEOUT, DEFAULT_WAIT, MAX_LOCK_WAIT, REPLY_
 pub(crate) struct Joined {
     savepoint: Savepoint,
     join: OpenJoin,
-    /// How many nested transactions the caller had open.
-    levels: usize,
+    /// How many levels the caller had open. If fewer are left, sqlx has rolled back beyond the savepoint.
+    callers_levels: usize,
 }
 
 /// Claims the messages under a savepoint. If none of them is new, it ends the savepoint and returns `None`.
@@ -52,7 +55,7 @@ pub(crate) async fn claim_in_savepoint<DB: Store>(
     let frame = Frame::new(connection, Owner::Application);
     let join = OpenJoin::new(&frame, delivery.consumer(), delivery.token);
     delivery.frame = Some(frame);
-    let levels = nested_levels::<DB>(connection);
+    let callers_levels = nested_levels::<DB>(connection);
     let result = claim_with_retries::<DB>(connection, delivery, &join, on_drop).await;
     let Ok(Some(savepoint)) = result else {
         on_drop.finish::<DB>(connection).await;
@@ -60,7 +63,7 @@ pub(crate) async fn claim_in_savepoint<DB: Store>(
         return result.map(|_| None);
     };
     join.enter(|| delivery.new_messages().next().map(|index| witness(delivery, &savepoint, index)));
-    Ok(Some(Joined { savepoint, join, levels }))
+    Ok(Some(Joined { savepoint, join, callers_levels }))
 }
 
 async fn claim_with_retries<DB: Store>(
@@ -135,10 +138,18 @@ pub(crate) async fn finish_savepoint<DB: Store>(
     result
 }
 
+/// Ends the savepoint. If that fails, it finds out what became of the transaction, and its error replaces the handler's.
+///
+/// For example, a lost deadlock on MariaDB rolls back the whole transaction, so both the release and the rollback find the
+/// savepoint missing. The claim is not found either, so the error is a `TransactionLost`. Its cause is:
+///
+/// - `Contention`, if the handler returned `Err`;
+/// - `Outlived`, if it returned `Ok` in the application's transaction, where its later statements have autocommitted;
+/// - `Other`, if it returned `Ok` in a transaction that the library began, which has autocommit off.
 async fn release_or_roll_back<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &Delivery<'_>,
-    Joined { savepoint, join, levels }: &Joined,
+    Joined { savepoint, join, callers_levels }: &Joined,
     on_drop: &mut OnDrop,
     verdict: Verdict,
 ) -> sqlx::Result<()> {
@@ -150,9 +161,11 @@ async fn release_or_roll_back<DB: Store>(
             join.settle();
             return Ok(());
         };
-        // The commit of the level has shown that the handler left the transaction intact, so there is nothing to inspect.
-        // And with the level gone, a drop at another await would let the caller commit what the server has rolled back.
-        if had_level && !on_drop.has_level() && has_ended_transaction::<DB>(&error) {
+        // `release` commits the level of `on_drop` first, which works only if the handler left the transaction intact. So a
+        // conflict after that leaves nothing to inspect. Nor may this await again: with the level gone, a drop would no
+        // longer keep the caller from committing what the server has rolled back.
+        let has_committed_level = had_level && !on_drop.has_level();
+        if has_committed_level && has_ended_transaction::<DB>(&error) {
             return Err(transaction_lost::<DB>(delivery, join, &error));
         }
         result = Err(map_aborted::<DB>(error, consumer));
@@ -166,12 +179,13 @@ async fn release_or_roll_back<DB: Store>(
     };
     // Unless it found the transaction lost, the request may have failed after its `RELEASE`.
     let may_have_released = result.as_ref().is_err_and(|error| Error::find(error).is_none());
-    let expects_savepoint = !may_have_released && nested_levels::<DB>(connection) >= *levels;
+    let expects_savepoint = !may_have_released && nested_levels::<DB>(connection) >= *callers_levels;
     let is_outlived = has_outlived::<DB>(delivery, is_in_transaction, expects_savepoint, &error, result.as_ref().err());
     if !is_outlived && !DB::is_sentinel_missing(&error) {
         return Err(transaction_lost::<DB>(delivery, join, &error));
     }
 
+    // The transaction ended under the handler. Only the claim can show whether by a commit or by a rollback.
     log_early_end(connection, consumer);
     let was_committed = with_timeout(claim_was_committed::<DB>(connection, delivery, verdict)).await;
     // On PostgreSQL, the missing savepoint has aborted the transaction, which fails that query. Any other error may be a
@@ -191,6 +205,7 @@ async fn release_or_roll_back<DB: Store>(
     Err(LossCause::Other.error(consumer).into())
 }
 
+/// Keeps the delivery's work in the transaction: stores its value, commits the level of `on_drop`, and releases the savepoint.
 async fn release<DB: Store>(
     connection: &mut DB::Connection,
     delivery: &Delivery<'_>,

@@ -53,9 +53,9 @@ impl<'a, T, E> Call<'a, T, E> {
     /// Records the handler's result and how long it took, and returns whether to commit.
     pub(super) fn record_result(&mut self, result: Result<T, E>, in_flight: &InFlight<'_>) -> Verdict {
         // A batch does this for each of its messages.
-        if self.delivery.mode != Mode::Batch {
+        if !self.delivery.is_batch() {
             telemetry::record_handler_time(self.delivery.consumer(), in_flight.start.elapsed());
-            self.delivery.work.went_on = result.is_ok();
+            self.delivery.work.after_handler.ok_or_timed_out = result.is_ok();
         }
         let Delivery { claims, work, .. } = &mut self.delivery;
         self.output = Codec::keep_value(self.codec.as_ref(), result, claims, work, 0).map(Some);

@@ -53,7 +53,7 @@ pub(super) fn skipped_outcome<T>(
     let claim = &delivery.claims[index];
     let json = match &delivery.work.decisions[index] {
         Decision::Duplicate { value } => value.as_ref(),
-        Decision::Repeats(original) => delivery.work.values.get(original),
+        Decision::Repeats(original) => delivery.work.after_handler.values.get(original),
         Decision::Stale => return Ok(Outcome::Stale),
         Decision::FingerprintMismatch => return Err(Error::FingerprintMismatch { consumer: claim.consumer }.into()),
         Decision::Gap { expected } => return Err(claim.gap_error(*expected)),

@@ -47,8 +47,8 @@ pub(crate) trait BatchStore: Store {
     /// it has ended, so that the transaction's snapshot includes what the previous holder committed.
     const UNLOCK: Option<&'static str> = None;
 
-    /// Takes the *batch lock*, an advisory lock that lets one batch of a consumer run at a time, across processes.
-    /// Results never depend on it. Returns `false` if it stays busy or the server refuses it.
+    /// Takes the batch lock, which lets one batch of a consumer run at a time, across processes. Returns `false` if it
+    /// stays busy or the server refuses it.
     fn lock(_connection: &mut Self::Connection, _consumer: &str, _wait: Duration) -> impl Reply<bool> {
         async { Ok(true) }
     }

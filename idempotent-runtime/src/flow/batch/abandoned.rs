@@ -41,7 +41,7 @@ pub(super) async fn confirm_rollback<DB: Database>(pool: &Pool<DB>, abandoned: &
 async fn try_read_back<DB: Database>(pool: &Pool<DB>, abandoned: &Delivery<'_>) -> sqlx::Result<bool> {
     // Claiming one of the messages is the way to wait for their holder. The new claim is rolled back.
     let first = abandoned.new_messages().next().unwrap_or(0);
-    let mut delivery = Delivery::new(&abandoned.claims[first..=first], Mode::Batch, abandoned.span.clone());
+    let mut delivery = Delivery::new(&abandoned.claims[first..=first], Mode::Batch(None), abandoned.span.clone());
     let mut attempts = Attempts::new(pool, &delivery);
     while let Err(unclaimed) = DB::begin_and_claim(&mut attempts, &mut delivery).await.map(drop) {
         match DB::resolve(&mut attempts, &mut delivery, unclaimed).await {

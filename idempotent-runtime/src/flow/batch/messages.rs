@@ -14,6 +14,7 @@ use crate::error::Error;
 use crate::flow::call::DeliveryError;
 use crate::flow::report::{report_failure, report_message};
 use crate::outcome::Outcome;
+use crate::pipeline::batch::lock::BatchLock;
 use crate::pipeline::join::frame::reported_index;
 use crate::pipeline::validation::validate;
 use crate::store::rows::PrimaryKey;
@@ -38,6 +39,7 @@ pub(super) struct Group {
     pub(super) indexes: Vec<usize>,
     pub(super) claims: Vec<Claim>,
     pub(super) spans: Vec<Span>,
+    pub(super) lock: Option<BatchLock>,
 }
 
 /// A message that has no result yet.

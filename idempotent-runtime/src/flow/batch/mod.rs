@@ -43,13 +43,13 @@ where
     let replays = codec.is_some();
     let mut progress = Progress::<DB, T, E>::new(pool, claims, replays);
     while let Some((group, mut run)) = progress.next_group() {
-        let mut delivery = Delivery::new(&group.claims, Mode::Batch, progress.messages.span.clone());
+        let mode = Mode::Batch(group.lock.as_ref());
+        let mut delivery = Delivery::new(&group.claims, mode, progress.messages.span.clone());
         delivery.replays = replays;
-        delivery.batch_lock_wait = run.lock_wait;
         let pass = Pass { group: &group, run: &mut run, codec, handler: handler.clone() };
         let call = Call::new(delivery, None);
         let mut finished = process(pool, call, async move |tx, work| pass.run(tx, work).await).await;
-        if finished.delivery.work.condition == Some(Condition::Unusable) {
+        if finished.delivery.work.after_handler.condition == Some(Condition::Unusable) {
             let confirm: BoxFuture<'_, _> = Box::pin(confirm_rollback(pool, &finished.delivery));
             let confirmed = confirm.await;
             finished.record_step(confirmed);
@@ -82,7 +82,7 @@ impl<T, F> Pass<'_, T, F> {
         F: AsyncFnOnce(&mut Transaction<'_, DB>, usize) -> Result<T, E> + Clone,
     {
         let values = self.call_handlers(transaction, work).await;
-        let closed = self.run.close::<DB>(transaction, work, Verdict::of(&values)).await;
+        let closed = self.run.close::<DB>(transaction, &mut work.after_handler.condition, Verdict::of(&values)).await;
         let values = values?;
         closed.map_err(Failure::from)?;
         Ok(values)
@@ -95,7 +95,7 @@ impl<T, F> Pass<'_, T, F> {
         F: AsyncFnOnce(&mut Transaction<'_, DB>, usize) -> Result<T, E> + Clone,
     {
         let Self { group, run, codec, handler } = self;
-        run.open::<DB>(transaction, work).await.map_err(Failure::from)?;
+        run.open::<DB>(transaction, group.lock.as_ref()).await.map_err(Failure::from)?;
         if run.stop.is_some() {
             return Err(None);
         }
@@ -111,7 +111,7 @@ impl<T, F> Pass<'_, T, F> {
             let call = Box::pin(async { handler(transaction, index).await }).instrument(group.spans[offset].clone());
             let returned = timeout(run.time_limit(), AssertUnwindSafe(call).catch_unwind()).await;
             telemetry::record_handler_time(group.claims[offset].consumer, start.elapsed());
-            work.went_on = matches!(returned, Ok(Ok(Ok(_))) | Err(Elapsed { .. }));
+            work.after_handler.ok_or_timed_out = matches!(returned, Ok(Ok(Ok(_))) | Err(Elapsed { .. }));
             let result = match returned {
                 Ok(Ok(result)) => {
                     Codec::keep_value(*codec, result, &group.claims, work, offset).map_err(Failure::Error)

@@ -13,6 +13,7 @@ use crate::flow::report::skipped_outcome;
 use crate::outcome::Outcome;
 use crate::pipeline::batch::contention::{Contention, Sharing};
 use crate::pipeline::batch::group_run::{Ending, GroupRun};
+use crate::pipeline::batch::lock::BatchLock;
 use crate::pipeline::batch::plan::Plan;
 use crate::pipeline::batch::reasons;
 use crate::pipeline::delivery::{Decision, Delivery};
@@ -85,7 +86,8 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
         if group.indexes != self.repeated {
             self.repeats = 0;
         }
-        let run = GroupRun::new(group.indexes.len(), self.repeats, contention);
+        let run = GroupRun::new(group.indexes.len(), contention);
+        group.lock = BatchLock::for_group(run.sharing, run.messages, self.repeats);
         Some((group, run))
     }
 

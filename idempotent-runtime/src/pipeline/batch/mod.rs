@@ -8,11 +8,13 @@
 //! | `plan` | which messages form the next group |
 //! | `group_run` | keeps the messages of a group apart, records why it stopped, and says how its transaction ended |
 //! | `contention` | makes batches that block each other take turns, or stop sharing |
+//! | `lock` | how a group gets its turn |
 //! | `subtransactions` | how many messages fit PostgreSQL's limit |
 //! | `reasons` | what the log says about sharing less |
 
 pub(crate) mod contention;
 pub(crate) mod group_run;
+pub(crate) mod lock;
 pub(crate) mod plan;
 pub(crate) mod reasons;
 mod subtransactions;

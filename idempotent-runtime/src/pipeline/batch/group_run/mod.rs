@@ -2,23 +2,25 @@
 
 mod ending;
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use sqlx::Connection as _;
 use tokio::time::Instant;
 
 pub(crate) use self::ending::Ending;
-use super::contention::{Contention, SAVING_PER_MESSAGE, Sharing};
+use super::contention::{Contention, Sharing};
+use super::lock::BatchLock;
 use super::reasons;
 use super::subtransactions::Usage;
-use crate::pipeline::delivery::{Verdict, Work};
+use crate::pipeline::delivery::Verdict;
 use crate::pipeline::join::frame::count_joins;
 use crate::store::batch::{BatchStore, Boundaries, CONTENTION_THRESHOLD, Checking, Reason};
 use crate::store::errors::ErrorClass;
 use crate::store::interface::Condition;
 use crate::store::request::{execute, expect_reply, fetch_last_value};
 use crate::store::sqlx_internals::{begin_level, commit_level, drain, nested_levels, queue_rollback};
-use crate::store::timeout::{MAX_LOCK_WAIT, with_timeout};
+use crate::store::timeout::with_timeout;
 
 /// How long a handler may run in a shared transaction. It may be waiting for the group's own locks through another
 /// connection, which no database detects. And after an earlier handler has abandoned a statement, sqlx can wait forever.
@@ -30,9 +32,7 @@ const MAX_CONFLICTS: u32 = 3;
 /// One pass of the handler over a group. A message that runs alone gets the transaction of a single delivery.
 pub(crate) struct GroupRun {
     pub(crate) sharing: Sharing,
-    messages: u32,
-    /// How long to wait for the batch lock, if the group takes it.
-    pub(crate) lock_wait: Option<Duration>,
+    pub(crate) messages: u32,
     contention: Contention,
     checking: Checking,
     /// Set once the transaction is prepared for several messages.
@@ -70,19 +70,16 @@ pub(crate) enum Stop {
 }
 
 impl GroupRun {
-    /// `repeats` says how often these messages have been repeated already.
-    pub(crate) fn new(messages: usize, repeats: u32, contention: Contention) -> Self {
+    pub(crate) fn new(messages: usize, contention: Contention) -> Self {
         let messages = u32::try_from(messages).unwrap_or(u32::MAX);
-        let (sharing, lock_wait) = match (messages, contention.sharing()) {
-            // A message that has lost a deadlock waits for a turn, so that it does not lose to the next batch too.
-            (1, _) => (Sharing::Alone, (repeats == 1).then_some(MAX_LOCK_WAIT)),
-            (_, Sharing::Concurrent) => (Sharing::Concurrent, None),
-            _ => (Sharing::InTurns, Some(MAX_LOCK_WAIT.min(CONTENTION_THRESHOLD + SAVING_PER_MESSAGE * messages))),
+        let sharing = match (messages, contention.sharing()) {
+            (1, _) => Sharing::Alone,
+            (_, Sharing::Concurrent) => Sharing::Concurrent,
+            _ => Sharing::InTurns,
         };
         Self {
             sharing,
             messages,
-            lock_wait,
             checking: contention.checking(),
             contention,
             boundaries: None,
@@ -98,9 +95,9 @@ impl GroupRun {
     pub(crate) async fn open<DB: BatchStore>(
         &mut self,
         connection: &mut DB::Connection,
-        work: &Work,
+        lock: Option<&BatchLock>,
     ) -> sqlx::Result<()> {
-        let (reason, error) = match with_timeout(self.prepare::<DB>(connection, work)).await {
+        let (reason, error) = match with_timeout(self.prepare::<DB>(connection, lock)).await {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(reason)) => (reason, None),
             Err(sqlx::Error::Database(error)) => (reasons::REFUSED, Some(error.to_string())),
@@ -119,12 +116,12 @@ impl GroupRun {
     async fn prepare<DB: BatchStore>(
         &mut self,
         connection: &mut DB::Connection,
-        work: &Work,
+        lock: Option<&BatchLock>,
     ) -> sqlx::Result<Result<(), Reason>> {
-        let may_run = match self.lock_wait {
+        let may_run = match lock {
             None => true,
-            Some(_) if DB::UNLOCK.is_some() => work.has_batch_lock,
-            Some(wait) => DB::lock(connection, self.contention.consumer, wait).await?,
+            Some(lock) if DB::UNLOCK.is_some() => lock.is_held.load(Ordering::Relaxed),
+            Some(lock) => DB::lock(connection, self.contention.consumer, lock.wait).await?,
         };
         if !may_run {
             return Ok(Err(reasons::CONTENTION));
@@ -239,20 +236,20 @@ impl GroupRun {
     pub(crate) async fn close<DB: BatchStore>(
         &self,
         connection: &mut DB::Connection,
-        work: &mut Work,
+        condition: &mut Option<Condition>,
         verdict: Verdict,
     ) -> sqlx::Result<()> {
-        work.condition = Some(Condition::Unknown);
+        *condition = Some(Condition::Unknown);
         match self.stop {
             Some(Stop::Broken) => {}
             // The handler may have left a lock, a setting or half of a reply. SQLite's connection may hold the database.
-            Some(Stop::Cancelled) if DB::HAS_SERVER => work.condition = Some(Condition::Unusable),
-            _ if self.sharing == Sharing::Alone => work.condition = None,
+            Some(Stop::Cancelled) if DB::HAS_SERVER => *condition = Some(Condition::Unusable),
+            _ if self.sharing == Sharing::Alone => *condition = None,
             // Otherwise the errors of unread replies would pass for that of the rollback.
             Some(Stop::EndedBySqlx) => with_timeout(drain(connection)).await?,
             _ => {
                 self.restore::<DB>(connection, verdict).await?;
-                work.condition = None;
+                *condition = None;
             }
         }
         Ok(())

@@ -38,8 +38,8 @@ pub(crate) trait BatchStore: Store {
     /// Whether the database outlives its connections, and lets handlers block each other. If so, [`share`](Self::share)
     /// limits their lock waits, to no less than [`CONTENTION_THRESHOLD`].
     const HAS_SERVER: bool = true;
-    /// How many nested transactions to run the handlers in. If a handler leaves the transaction aborted, the next one's
-    /// `begin()` fails, and sqlx rolls back one level too many. With none to spare, its writes would autocommit.
+    /// How many nested transactions, or *levels*, to run the handlers in. If a handler leaves the transaction aborted, the
+    /// next one's `begin()` fails, and sqlx rolls back one level too many. With none to spare, its writes would autocommit.
     const SPARE_LEVELS: usize = 0;
     /// Selects the number of savepoints that handlers have left open, if many subtransactions burden the server.
     const COUNT_SAVEPOINTS: Option<&'static str> = None;

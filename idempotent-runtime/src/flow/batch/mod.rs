@@ -23,7 +23,7 @@ use crate::claim::Claim;
 use crate::database::Database;
 use crate::outcome::Outcome;
 use crate::pipeline::batch::contention::Sharing;
-use crate::pipeline::batch::group_run::{GroupRun, Stop};
+use crate::pipeline::batch::group_run::{GroupRun, StopReason};
 use crate::pipeline::delivery::{Decision, Delivery, Mode, Verdict, Work};
 use crate::store::interface::Condition;
 use crate::telemetry;
@@ -118,7 +118,7 @@ impl<T, F> Pass<'_, T, F> {
                 }
                 Ok(Err(payload)) => Err(Failure::Panic(payload)),
                 Err(_) => {
-                    run.stop = Some(Stop::Cancelled);
+                    run.stop = Some(StopReason::Cancelled);
                     return Err(None);
                 }
             };

@@ -12,7 +12,7 @@ use crate::flow::call::{Codec, DeliveryError};
 use crate::flow::report::skipped_outcome;
 use crate::outcome::Outcome;
 use crate::pipeline::batch::contention::{Contention, Sharing};
-use crate::pipeline::batch::group_run::{Ending, GroupRun};
+use crate::pipeline::batch::group_run::{GroupEnding, GroupRun};
 use crate::pipeline::batch::lock::BatchLock;
 use crate::pipeline::batch::plan::Plan;
 use crate::pipeline::batch::reasons;
@@ -124,11 +124,11 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
         delivery: &Delivery<'_>,
         error: GroupError<E>,
     ) {
-        let own_error = error.as_library_error();
-        let ending = run.ending::<DB>(delivery, own_error);
-        let library_error = own_error.and_then(|error| Error::find(error));
+        let step_error = error.as_library_error();
+        let ending = run.ending::<DB>(delivery, step_error);
+        let library_error = step_error.and_then(|error| Error::find(error));
         self.has_waited |= matches!(library_error, Some(Error::InProgress { .. }));
-        self.messages.has_ended_early |= matches!(ending, Ending::EndedEarly { .. } | Ending::CommittedEarly);
+        self.messages.has_ended_early |= matches!(ending, GroupEnding::EndedEarly { .. } | GroupEnding::CommittedEarly);
 
         if let Some(index) = self.provisional.take()
             && let Some(message) = &mut self.messages.pending[index]
@@ -138,32 +138,35 @@ impl<'p, DB: Database, T, E: From<sqlx::Error>> Progress<'p, DB, T, E> {
         let is_alone = run.sharing == Sharing::Alone;
         let is_outlived = matches!(library_error, Some(Error::TransactionLost { cause: LossCause::Outlived, .. }));
         match ending {
-            Ending::Outage => self.abort(error),
-            Ending::Refused if is_alone => self.abort(error),
-            Ending::Refused => {
+            GroupEnding::Outage => self.abort(error),
+            GroupEnding::Refused if is_alone => self.abort(error),
+            GroupEnding::Refused => {
                 // Any other error comes from the connection, and says nothing about sharing.
-                self.refusal = own_error.and_then(server_reply);
+                self.refusal = step_error.and_then(server_reply);
                 self.plan.split(&group.indexes, Some(0));
             }
-            Ending::Conflict if self.repeats < MAX_REPEATS => self.repeat(group, run),
-            Ending::PossibleDeadlock if self.repeats == 0 => self.repeat(group, run),
-            Ending::RolledBack | Ending::Conflict if !is_alone => {
+            GroupEnding::Conflict if self.repeats < MAX_REPEATS => self.repeat(group, run),
+            GroupEnding::PossibleDeadlock if self.repeats == 0 => self.repeat(group, run),
+            GroupEnding::RolledBack | GroupEnding::Conflict if !is_alone => {
                 self.plan.split(&group.indexes, run.suspect(delivery));
             }
             // At once, because `PredecessorFailed` in its place would ask for a redelivery.
-            Ending::EndedEarly { exposed: 1 } if is_outlived => {
+            GroupEnding::EndedEarly { exposed: 1 } if is_outlived => {
                 let last = &run.started[run.started.len() - 1..];
                 self.fail_now(group, last, |consumer| LossCause::Outlived.error(consumer).into());
             }
-            Ending::RolledBack | Ending::Conflict | Ending::PossibleDeadlock | Ending::EndedEarly { exposed: 1 } => {
+            GroupEnding::RolledBack
+            | GroupEnding::Conflict
+            | GroupEnding::PossibleDeadlock
+            | GroupEnding::EndedEarly { exposed: 1 } => {
                 self.fail_last(group, run, error);
             }
-            Ending::Undone => self.provisional = Some(self.fail_last(group, run, error)),
-            Ending::EndedEarly { exposed } => {
+            GroupEnding::SpareLevelLost => self.provisional = Some(self.fail_last(group, run, error)),
+            GroupEnding::EndedEarly { exposed } => {
                 let exposed = &run.started[run.started.len() - exposed..];
                 self.fail_now(group, exposed, |consumer| Error::BatchInterrupted { consumer }.into());
             }
-            Ending::CommittedEarly => {
+            GroupEnding::CommittedEarly => {
                 let claimed: Vec<_> = delivery.new_messages().collect();
                 self.fail_now(group, &claimed, |consumer| Error::committed_early(consumer).into());
             }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use sqlx::Connection as _;
 use tokio::time::Instant;
 
-pub(crate) use self::ending::Ending;
+pub(crate) use self::ending::GroupEnding;
 use super::contention::{Contention, Sharing};
 use super::lock::BatchLock;
 use super::reasons;
@@ -29,7 +29,8 @@ const TIME_LIMIT: Duration = Duration::from_secs(2);
 /// How many conflicts in a row a batch tolerates before it stops sharing.
 const MAX_CONFLICTS: u32 = 3;
 
-/// One pass of the handler over a group. A message that runs alone gets the transaction of a single delivery.
+/// One *pass* over a group: a call of the handler for each new message, all in one transaction. A message that runs alone
+/// gets the transaction of a single delivery.
 pub(crate) struct GroupRun {
     pub(crate) sharing: Sharing,
     pub(crate) messages: u32,
@@ -39,20 +40,20 @@ pub(crate) struct GroupRun {
     boundaries: Option<Boundaries>,
     /// The offsets in the group of the messages that the handler was called for.
     pub(crate) started: Vec<usize>,
-    /// How many of those are known to have written nothing outside the transaction.
+    /// How many of those have passed a check of their own, and so have written nothing outside the transaction.
     contained: usize,
     /// The open savepoints when they were last counted.
     counted: Usage,
     /// `None` if the pass never began, or went through.
-    pub(crate) stop: Option<Stop>,
+    pub(crate) stop: Option<StopReason>,
     start: Instant,
 }
 
 /// Why a pass stopped: at the last message that started, or before the first.
 ///
-/// A message that runs alone is not stopped, and commits if it can. Its `Stop` only explains a failure.
+/// A message that runs alone is not stopped, and commits if it can. Its `StopReason` only explains a failure.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Stop {
+pub(crate) enum StopReason {
     /// The handler failed, or the check after it did.
     Failed,
     /// The handler was slow. Even if it succeeded, it may have caught a lock timeout that it would not have got alone.
@@ -65,8 +66,8 @@ pub(crate) enum Stop {
     Broken,
     /// sqlx rolled the transaction back under the handler.
     EndedBySqlx,
-    /// sqlx rolled back only spare levels, and the handler then returned `Ok`.
-    Undone,
+    /// sqlx rolled back only [spare levels](BatchStore::SPARE_LEVELS), and the handler then returned `Ok`.
+    SpareLevelLost,
 }
 
 impl GroupRun {
@@ -102,14 +103,14 @@ impl GroupRun {
             Ok(Err(reason)) => (reason, None),
             Err(sqlx::Error::Database(error)) => (reasons::REFUSED, Some(error.to_string())),
             Err(error) => {
-                self.stop = Some(Stop::Broken);
+                self.stop = Some(StopReason::Broken);
                 return Err(error);
             }
         };
         if self.sharing != Sharing::Alone {
             self.stop_sharing(reason, error.as_deref());
         }
-        self.stop = Some(Stop::Restricted);
+        self.stop = Some(StopReason::Restricted);
         Ok(())
     }
 
@@ -146,28 +147,28 @@ impl GroupRun {
         connection: &mut DB::Connection,
         start: Instant,
         verdict: Verdict,
-    ) -> Option<Stop> {
+    ) -> Option<StopReason> {
         if verdict == Verdict::Commit {
             self.contention.record_handler_time(start.elapsed());
         }
         let is_shared = self.sharing != Sharing::Alone;
         let stop = if !connection.is_in_transaction() {
-            Some(Stop::EndedBySqlx)
+            Some(StopReason::EndedBySqlx)
         } else if is_shared {
             match with_timeout(self.check::<DB>(connection, verdict)).await {
                 Ok(stop) => stop,
-                Err(sqlx::Error::Database(_)) => Some(Stop::Failed),
-                Err(_) => Some(Stop::Broken),
+                Err(sqlx::Error::Database(_)) => Some(StopReason::Failed),
+                Err(_) => Some(StopReason::Broken),
             }
         } else {
             None
         };
         // Other transactions may be the cause of a plain failure, and they can stop a handler that succeeded.
         match stop {
-            None | Some(Stop::Failed) if DB::HAS_SERVER && start.elapsed() >= CONTENTION_THRESHOLD => {
-                Some(Stop::Blocked)
+            None | Some(StopReason::Failed) if DB::HAS_SERVER && start.elapsed() >= CONTENTION_THRESHOLD => {
+                Some(StopReason::Blocked)
             }
-            None | Some(Stop::Failed) if is_shared && self.must_give_way::<DB>() => Some(Stop::Restricted),
+            None | Some(StopReason::Failed) if is_shared && self.must_give_way::<DB>() => Some(StopReason::Restricted),
             stop => stop,
         }
     }
@@ -176,16 +177,16 @@ impl GroupRun {
         &mut self,
         connection: &mut DB::Connection,
         verdict: Verdict,
-    ) -> sqlx::Result<Option<Stop>> {
+    ) -> sqlx::Result<Option<StopReason>> {
         let pending = drain(connection).await;
         let levels = nested_levels::<DB>(connection);
         if DB::SPARE_LEVELS > 0 && levels != DB::SPARE_LEVELS {
-            let is_undone = levels < DB::SPARE_LEVELS && verdict == Verdict::Commit;
-            return Ok(Some(if is_undone { Stop::Undone } else { Stop::Failed }));
+            let is_ignored = levels < DB::SPARE_LEVELS && verdict == Verdict::Commit;
+            return Ok(Some(if is_ignored { StopReason::SpareLevelLost } else { StopReason::Failed }));
         }
         pending?;
         if verdict == Verdict::RollBack {
-            return Ok(Some(Stop::Failed));
+            return Ok(Some(StopReason::Failed));
         }
 
         let after_each = self.boundaries.as_ref().and_then(|boundaries| boundaries.after_each.as_deref());
@@ -241,12 +242,12 @@ impl GroupRun {
     ) -> sqlx::Result<()> {
         *condition = Some(Condition::Unknown);
         match self.stop {
-            Some(Stop::Broken) => {}
+            Some(StopReason::Broken) => {}
             // The handler may have left a lock, a setting or half of a reply. SQLite's connection may hold the database.
-            Some(Stop::Cancelled) if DB::HAS_SERVER => *condition = Some(Condition::Unusable),
+            Some(StopReason::Cancelled) if DB::HAS_SERVER => *condition = Some(Condition::Unusable),
             _ if self.sharing == Sharing::Alone => *condition = None,
             // Otherwise the errors of unread replies would pass for that of the rollback.
-            Some(Stop::EndedBySqlx) => with_timeout(drain(connection)).await?,
+            Some(StopReason::EndedBySqlx) => with_timeout(drain(connection)).await?,
             _ => {
                 self.restore::<DB>(connection, verdict).await?;
                 *condition = None;
@@ -298,8 +299,8 @@ impl GroupRun {
     /// Restricts the consumer's next groups, after `conflicts` groups in a row have ended in a conflict.
     pub(crate) fn restrict_sharing(&self, conflicts: u32) {
         match self.stop {
-            Some(Stop::Restricted) => return,
-            Some(Stop::Cancelled) => return self.stop_sharing(reasons::SLOW_BODY, None),
+            Some(StopReason::Restricted) => return,
+            Some(StopReason::Cancelled) => return self.stop_sharing(reasons::SLOW_BODY, None),
             _ => {}
         }
         let sharing = if conflicts >= MAX_CONFLICTS { Sharing::Alone } else { Sharing::InTurns };

@@ -3,35 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::delivery::{Decision, Delivery};
-use crate::claim::{Claim, Position};
-use crate::error::Error;
-use crate::options::Ties;
 use crate::store::interface::{LockWait, Store};
 use crate::store::rows::{NewPosition, PrimaryKey, Table};
 use crate::store::timeout::with_timeout;
 use crate::store::upsert::OnConflict;
-
-/// Rejects a claim whose sequence options contradict each other or its number.
-pub(super) fn validate(claim: &Claim) -> sqlx::Result<()> {
-    let Claim { consumer, index, ties, .. } = *claim;
-    if let Some(first) = claim.consecutive_from {
-        let (&Some(Position { number, is_timestamp: false, .. }), None | Some(Ties::Skip)) = (&claim.position, ties)
-        else {
-            let problem = "`consecutive_from` requires a `sequence` with an integer number, not a timestamp, and \
-                           cannot be combined with `ties = \"run\"`; if the handler is deployed, read \
-                           `idempotent_runtime::guide::changing` first";
-            return Err(sqlx::Error::InvalidArgument(problem.to_owned()));
-        };
-        if number < first {
-            return Err(Error::BelowFirstNumber { consumer, first, number, index }.into());
-        }
-    }
-    // Only a key can tell a tie from a redelivery.
-    if ties == Some(Ties::Run) && claim.key.is_empty() {
-        return Err(Error::MissingKey { consumer, part: "key".to_owned(), index }.into());
-    }
-    Ok(())
-}
 
 /// An entity whose position this transaction has locked.
 pub(super) struct Entity<'a> {

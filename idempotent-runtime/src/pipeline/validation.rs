@@ -2,9 +2,10 @@
 //!
 //! A mistake of the program is an `InvalidArgument`, which is retried, so that it does not drain a queue into dead letters.
 
-use super::sequence;
 use crate::catalog;
-use crate::claim::Claim;
+use crate::claim::{Claim, Position};
+use crate::error::Error;
+use crate::options::Ties;
 
 /// Rejects a claim that cannot be delivered. `replays` says whether its duplicates get the stored value.
 pub(crate) fn validate(claim: &Claim, replays: bool) -> sqlx::Result<()> {
@@ -20,7 +21,29 @@ pub(crate) fn validate_values(claim: &Claim) -> sqlx::Result<()> {
     if let Some(error) = claim.validation_error().or_else(|| catalog::collision(claim.consumer)) {
         return Err(error.into());
     }
-    sequence::validate(claim)
+    validate_sequence(claim)
+}
+
+/// Rejects a claim whose sequence options contradict each other or its number.
+fn validate_sequence(claim: &Claim) -> sqlx::Result<()> {
+    let Claim { consumer, index, ties, .. } = *claim;
+    if let Some(first) = claim.consecutive_from {
+        let (&Some(Position { number, is_timestamp: false, .. }), None | Some(Ties::Skip)) = (&claim.position, ties)
+        else {
+            let problem = "`consecutive_from` requires a `sequence` with an integer number, not a timestamp, and \
+                           cannot be combined with `ties = \"run\"`; if the handler is deployed, read \
+                           `idempotent_runtime::guide::changing` first";
+            return Err(sqlx::Error::InvalidArgument(problem.to_owned()));
+        };
+        if number < first {
+            return Err(Error::BelowFirstNumber { consumer, first, number, index }.into());
+        }
+    }
+    // Only a key can tell a tie from a redelivery.
+    if ties == Some(Ties::Run) && claim.key.is_empty() {
+        return Err(Error::MissingKey { consumer, part: "key".to_owned(), index }.into());
+    }
+    Ok(())
 }
 
 fn require_retention(claim: &Claim) -> sqlx::Result<()> {

@@ -1,5 +1,6 @@
 //! Makes a handler's frame the current one while it is polled.
 
+use std::mem::DropGuard;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -20,25 +21,12 @@ impl<F: Future> Future for Running<'_, F> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
         let Self { span, frame, handler } = self.get_mut();
-        let _entered = Entered::new(span, frame.as_ref());
+        let _entered = enter(span, frame.as_ref());
         handler.as_mut().poll(context)
     }
 }
 
-/// The part of [`Running`] that need not be compiled for each handler.
-struct Entered<'d> {
-    _span: tracing::span::Entered<'d>,
-    previous: Option<Arc<Frame>>,
-}
-
-impl<'d> Entered<'d> {
-    fn new(span: &'d Span, frame: Option<&Arc<Frame>>) -> Self {
-        Self { _span: span.enter(), previous: CURRENT.replace(frame.cloned()) }
-    }
-}
-
-impl Drop for Entered<'_> {
-    fn drop(&mut self) {
-        CURRENT.set(self.previous.take());
-    }
+/// Enters the span and the frame until the result is dropped. This part of [`Running`] need not be compiled for each handler.
+fn enter<'d>(span: &'d Span, frame: Option<&Arc<Frame>>) -> impl Sized + use<'d> {
+    (span.enter(), DropGuard::new(CURRENT.replace(frame.cloned()), |previous| CURRENT.set(previous)))
 }

@@ -38,8 +38,8 @@ pub(crate) trait BatchStore: Store {
     /// Whether the database outlives its connections, and lets handlers block each other. If so, [`share`](Self::share)
     /// limits their lock waits, to no less than [`CONTENTION_THRESHOLD`].
     const HAS_SERVER: bool = true;
-    /// How many nested transactions to run the handlers in. If a handler leaves the transaction aborted, the next one's
-    /// `begin()` fails, and sqlx rolls back one level too many. With none to spare, its writes would autocommit.
+    /// How many nested transactions, or *levels*, to run the handlers in. If a handler leaves the transaction aborted, the
+    /// next one's `begin()` fails, and sqlx rolls back one level too many. With none to spare, its writes would autocommit.
     const SPARE_LEVELS: usize = 0;
     /// Selects the number of savepoints that handlers have left open, if many subtransactions burden the server.
     const COUNT_SAVEPOINTS: Option<&'static str> = None;
@@ -47,8 +47,8 @@ pub(crate) trait BatchStore: Store {
     /// it has ended, so that the transaction's snapshot includes what the previous holder committed.
     const UNLOCK: Option<&'static str> = None;
 
-    /// Takes the *batch lock*, an advisory lock that lets one batch of a consumer run at a time, across processes.
-    /// Results never depend on it. Returns `false` if it stays busy or the server refuses it.
+    /// Takes the batch lock, which lets one batch of a consumer run at a time, across processes. Returns `false` if it
+    /// stays busy or the server refuses it.
     fn lock(_connection: &mut Self::Connection, _consumer: &str, _wait: Duration) -> impl Reply<bool> {
         async { Ok(true) }
     }

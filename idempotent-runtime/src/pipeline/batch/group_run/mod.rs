@@ -2,23 +2,25 @@
 
 mod ending;
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use sqlx::Connection as _;
 use tokio::time::Instant;
 
-pub(crate) use self::ending::Ending;
-use super::contention::{Contention, SAVING_PER_MESSAGE, Sharing};
+pub(crate) use self::ending::GroupEnding;
+use super::contention::{Contention, Sharing};
+use super::lock::BatchLock;
 use super::reasons;
 use super::subtransactions::Usage;
-use crate::pipeline::delivery::{Verdict, Work};
-use crate::pipeline::nesting::count_joins;
+use crate::pipeline::delivery::Verdict;
+use crate::pipeline::join::frame::count_joins;
 use crate::store::batch::{BatchStore, Boundaries, CONTENTION_THRESHOLD, Checking, Reason};
 use crate::store::errors::ErrorClass;
 use crate::store::interface::Condition;
 use crate::store::request::{execute, expect_reply, fetch_last_value};
 use crate::store::sqlx_internals::{begin_level, commit_level, drain, nested_levels, queue_rollback};
-use crate::store::timeout::{MAX_LOCK_WAIT, with_timeout};
+use crate::store::timeout::with_timeout;
 
 /// How long a handler may run in a shared transaction. It may be waiting for the group's own locks through another
 /// connection, which no database detects. And after an earlier handler has abandoned a statement, sqlx can wait forever.
@@ -27,32 +29,31 @@ const TIME_LIMIT: Duration = Duration::from_secs(2);
 /// How many conflicts in a row a batch tolerates before it stops sharing.
 const MAX_CONFLICTS: u32 = 3;
 
-/// One pass of the handler over a group. A message that runs alone gets the transaction of a single delivery.
+/// One *pass* over a group: a call of the handler for each new message, all in one transaction. A message that runs alone
+/// gets the transaction of a single delivery.
 pub(crate) struct GroupRun {
     pub(crate) sharing: Sharing,
-    messages: u32,
-    /// How long to wait for the batch lock, if the group takes it.
-    pub(crate) lock_wait: Option<Duration>,
+    pub(crate) messages: u32,
     contention: Contention,
     checking: Checking,
     /// Set once the transaction is prepared for several messages.
     boundaries: Option<Boundaries>,
     /// The offsets in the group of the messages that the handler was called for.
     pub(crate) started: Vec<usize>,
-    /// How many of those are known to have written nothing outside the transaction.
+    /// How many of those have passed a check of their own, and so have written nothing outside the transaction.
     contained: usize,
     /// The open savepoints when they were last counted.
     counted: Usage,
     /// `None` if the pass never began, or went through.
-    pub(crate) stop: Option<Stop>,
+    pub(crate) stop: Option<StopReason>,
     start: Instant,
 }
 
 /// Why a pass stopped: at the last message that started, or before the first.
 ///
-/// A message that runs alone is not stopped, and commits if it can. Its `Stop` only explains a failure.
+/// A message that runs alone is not stopped, and commits if it can. Its `StopReason` only explains a failure.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Stop {
+pub(crate) enum StopReason {
     /// The handler failed, or the check after it did.
     Failed,
     /// The handler was slow. Even if it succeeded, it may have caught a lock timeout that it would not have got alone.
@@ -65,24 +66,21 @@ pub(crate) enum Stop {
     Broken,
     /// sqlx rolled the transaction back under the handler.
     EndedBySqlx,
-    /// sqlx rolled back only spare levels, and the handler then returned `Ok`.
-    Undone,
+    /// sqlx rolled back only [spare levels](BatchStore::SPARE_LEVELS), and the handler then returned `Ok`.
+    SpareLevelLost,
 }
 
 impl GroupRun {
-    /// `repeats` says how often these messages have been repeated already.
-    pub(crate) fn new(messages: usize, repeats: u32, contention: Contention) -> Self {
+    pub(crate) fn new(messages: usize, contention: Contention) -> Self {
         let messages = u32::try_from(messages).unwrap_or(u32::MAX);
-        let (sharing, lock_wait) = match (messages, contention.sharing()) {
-            // A message that has lost a deadlock waits for a turn, so that it does not lose to the next batch too.
-            (1, _) => (Sharing::Alone, (repeats == 1).then_some(MAX_LOCK_WAIT)),
-            (_, Sharing::Concurrent) => (Sharing::Concurrent, None),
-            _ => (Sharing::InTurns, Some(MAX_LOCK_WAIT.min(CONTENTION_THRESHOLD + SAVING_PER_MESSAGE * messages))),
+        let sharing = match (messages, contention.sharing()) {
+            (1, _) => Sharing::Alone,
+            (_, Sharing::Concurrent) => Sharing::Concurrent,
+            _ => Sharing::InTurns,
         };
         Self {
             sharing,
             messages,
-            lock_wait,
             checking: contention.checking(),
             contention,
             boundaries: None,
@@ -98,33 +96,33 @@ impl GroupRun {
     pub(crate) async fn open<DB: BatchStore>(
         &mut self,
         connection: &mut DB::Connection,
-        work: &Work,
+        lock: Option<&BatchLock>,
     ) -> sqlx::Result<()> {
-        let (reason, error) = match with_timeout(self.prepare::<DB>(connection, work)).await {
+        let (reason, error) = match with_timeout(self.prepare::<DB>(connection, lock)).await {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(reason)) => (reason, None),
             Err(sqlx::Error::Database(error)) => (reasons::REFUSED, Some(error.to_string())),
             Err(error) => {
-                self.stop = Some(Stop::Broken);
+                self.stop = Some(StopReason::Broken);
                 return Err(error);
             }
         };
         if self.sharing != Sharing::Alone {
             self.stop_sharing(reason, error.as_deref());
         }
-        self.stop = Some(Stop::Restricted);
+        self.stop = Some(StopReason::Restricted);
         Ok(())
     }
 
     async fn prepare<DB: BatchStore>(
         &mut self,
         connection: &mut DB::Connection,
-        work: &Work,
+        lock: Option<&BatchLock>,
     ) -> sqlx::Result<Result<(), Reason>> {
-        let may_run = match self.lock_wait {
+        let may_run = match lock {
             None => true,
-            Some(_) if DB::UNLOCK.is_some() => work.has_batch_lock,
-            Some(wait) => DB::lock(connection, self.contention.consumer, wait).await?,
+            Some(lock) if DB::UNLOCK.is_some() => lock.is_held.load(Ordering::Relaxed),
+            Some(lock) => DB::lock(connection, self.contention.consumer, lock.wait).await?,
         };
         if !may_run {
             return Ok(Err(reasons::CONTENTION));
@@ -149,28 +147,28 @@ impl GroupRun {
         connection: &mut DB::Connection,
         start: Instant,
         verdict: Verdict,
-    ) -> Option<Stop> {
+    ) -> Option<StopReason> {
         if verdict == Verdict::Commit {
             self.contention.record_handler_time(start.elapsed());
         }
         let is_shared = self.sharing != Sharing::Alone;
         let stop = if !connection.is_in_transaction() {
-            Some(Stop::EndedBySqlx)
+            Some(StopReason::EndedBySqlx)
         } else if is_shared {
             match with_timeout(self.check::<DB>(connection, verdict)).await {
                 Ok(stop) => stop,
-                Err(sqlx::Error::Database(_)) => Some(Stop::Failed),
-                Err(_) => Some(Stop::Broken),
+                Err(sqlx::Error::Database(_)) => Some(StopReason::Failed),
+                Err(_) => Some(StopReason::Broken),
             }
         } else {
             None
         };
         // Other transactions may be the cause of a plain failure, and they can stop a handler that succeeded.
         match stop {
-            None | Some(Stop::Failed) if DB::HAS_SERVER && start.elapsed() >= CONTENTION_THRESHOLD => {
-                Some(Stop::Blocked)
+            None | Some(StopReason::Failed) if DB::HAS_SERVER && start.elapsed() >= CONTENTION_THRESHOLD => {
+                Some(StopReason::Blocked)
             }
-            None | Some(Stop::Failed) if is_shared && self.must_give_way::<DB>() => Some(Stop::Restricted),
+            None | Some(StopReason::Failed) if is_shared && self.must_give_way::<DB>() => Some(StopReason::Restricted),
             stop => stop,
         }
     }
@@ -179,16 +177,16 @@ impl GroupRun {
         &mut self,
         connection: &mut DB::Connection,
         verdict: Verdict,
-    ) -> sqlx::Result<Option<Stop>> {
+    ) -> sqlx::Result<Option<StopReason>> {
         let pending = drain(connection).await;
         let levels = nested_levels::<DB>(connection);
         if DB::SPARE_LEVELS > 0 && levels != DB::SPARE_LEVELS {
-            let is_undone = levels < DB::SPARE_LEVELS && verdict == Verdict::Commit;
-            return Ok(Some(if is_undone { Stop::Undone } else { Stop::Failed }));
+            let is_ignored = levels < DB::SPARE_LEVELS && verdict == Verdict::Commit;
+            return Ok(Some(if is_ignored { StopReason::SpareLevelLost } else { StopReason::Failed }));
         }
         pending?;
         if verdict == Verdict::RollBack {
-            return Ok(Some(Stop::Failed));
+            return Ok(Some(StopReason::Failed));
         }
 
         let after_each = self.boundaries.as_ref().and_then(|boundaries| boundaries.after_each.as_deref());
@@ -239,20 +237,20 @@ impl GroupRun {
     pub(crate) async fn close<DB: BatchStore>(
         &self,
         connection: &mut DB::Connection,
-        work: &mut Work,
+        condition: &mut Option<Condition>,
         verdict: Verdict,
     ) -> sqlx::Result<()> {
-        work.condition = Some(Condition::Unknown);
+        *condition = Some(Condition::Unknown);
         match self.stop {
-            Some(Stop::Broken) => {}
+            Some(StopReason::Broken) => {}
             // The handler may have left a lock, a setting or half of a reply. SQLite's connection may hold the database.
-            Some(Stop::Cancelled) if DB::HAS_SERVER => work.condition = Some(Condition::Unusable),
-            _ if self.sharing == Sharing::Alone => work.condition = None,
+            Some(StopReason::Cancelled) if DB::HAS_SERVER => *condition = Some(Condition::Unusable),
+            _ if self.sharing == Sharing::Alone => *condition = None,
             // Otherwise the errors of unread replies would pass for that of the rollback.
-            Some(Stop::EndedBySqlx) => with_timeout(drain(connection)).await?,
+            Some(StopReason::EndedBySqlx) => with_timeout(drain(connection)).await?,
             _ => {
                 self.restore::<DB>(connection, verdict).await?;
-                work.condition = None;
+                *condition = None;
             }
         }
         Ok(())
@@ -301,8 +299,8 @@ impl GroupRun {
     /// Restricts the consumer's next groups, after `conflicts` groups in a row have ended in a conflict.
     pub(crate) fn restrict_sharing(&self, conflicts: u32) {
         match self.stop {
-            Some(Stop::Restricted) => return,
-            Some(Stop::Cancelled) => return self.stop_sharing(reasons::SLOW_BODY, None),
+            Some(StopReason::Restricted) => return,
+            Some(StopReason::Cancelled) => return self.stop_sharing(reasons::SLOW_BODY, None),
             _ => {}
         }
         let sharing = if conflicts >= MAX_CONFLICTS { Sharing::Alone } else { Sharing::InTurns };

@@ -2,6 +2,11 @@
 //!
 //! A generic function, or a trait's default method, has one consumer name for all its types. `Refund(1)` is then a
 //! duplicate of `Order(1)`, and a trait's second implementor skips what the first has processed.
+//!
+//! A process warns once for each consumer, when it sees two types under one sender. If the key has several fields, one of
+//! them may already name the type, so the key must be the same too. It compares a trait's implementor, and the types that the
+//! key, the entity and the fingerprint are read from. Other type parameters do not count, so a handler that is generic over
+//! its database or a client stays quiet, and so does one whose parameter selects different work.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -56,8 +61,9 @@ pub fn check_types(types: Types<'_>, claim: Claim) -> Claim {
              the other has used its key. If the types are the handler's `Self`, give each its own `sender`, as in \
              `sender = \"{{self.name()}}\"`. Do the same for event types, as in `sender = \"{{event.kind()}}\"`, \
              unless they share an entity's numbering in a `sequence`: for those, see \
-             `idempotent_runtime::guide::order`. If the handler is deployed, read \
-             `idempotent_runtime::guide::changing` first"
+             `idempotent_runtime::guide::ordering`. If the handler is deployed, read \
+             `idempotent_runtime::guide::changing` first, and if the types' keys can overlap, follow its \
+             \"Correct a wrong key\""
         );
     }
     claim

@@ -24,7 +24,7 @@ const MAX_DEBUG_ERRORS: usize = 3;
 ///
 /// For the whole batch, [`Disposition::of`](crate::Disposition::of) says `Retry` even if a message is a dead letter. It
 /// says `DeadLetter` if a redelivery would hide an error of this library that is
-/// [reported only once](crate::guide::errors#errors-that-are-reported-only-once). A failure of the database is the error's
+/// [reported only once](crate::guide::errors#a-transaction-that-ends-early). A failure of the database is the error's
 /// source, so [`Error::find`] and [`is_transient`](crate::is_transient) recognise it.
 ///
 /// Unless it is a dead letter, the error is also transient if a message's error is. An error that the handler returns counts

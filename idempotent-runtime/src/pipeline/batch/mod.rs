@@ -3,6 +3,10 @@
 //! Sharing a transaction is only an optimisation: when it is in doubt, share less, and say why. A message gets an error only
 //! from running alone, unless its own run may have written outside the transaction, so that a second run is unsafe.
 //!
+//! A handler that ends the transaction [can go unnoticed](crate::LossCause#in-a-batch). On PostgreSQL, only the group's own
+//! connection shows a `ROLLBACK`, and that may be lost or closed first. On MySQL and MariaDB, a `ROLLBACK` passes for a lost
+//! deadlock, and a handler that is cancelled after going on from one looks like a correct one cancelled in a `begin()`.
+//!
 //! | module | job |
 //! |---|---|
 //! | `plan` | which messages form the next group |

@@ -288,7 +288,11 @@ async fn discard_connection<DB: Store>(connection: &mut DB::Connection, join: &O
 /// Returns the error that tells the caller to give up its transaction, and logs the cause.
 fn transaction_lost<DB: Store>(delivery: &Delivery<'_>, join: &OpenJoin, cause: &sqlx::Error) -> sqlx::Error {
     let consumer = delivery.consumer();
-    tracing::warn!(consumer, error = cause.to_string(), "the caller's transaction was lost");
+    tracing::warn!(
+        consumer,
+        error = cause.to_string(),
+        "the caller's transaction was lost; drop it, and retry its messages in a new one"
+    );
     if !is_transient(cause) || join.outermost.is_disconnected.load(Ordering::Relaxed) {
         return LossCause::Other.error(consumer).into();
     }

@@ -3,6 +3,14 @@
 //! InnoDB releases a transaction's locks before it flushes the commit, so a duplicate can see a claim that is not yet on
 //! disk. Committing a write afterwards flushes the redo log up to that point, and concurrent duplicates share the flush
 //! through group commit. The write is unnecessary with a synced binary log, whose two-phase commit flushes first.
+//!
+//! The order of operations comes from the sources of MariaDB 10.11.18 and MySQL 9.7.2:
+//!
+//! | step | MariaDB | MySQL |
+//! |---|---|---|
+//! | locks are released before the flush | `trx_t::commit_in_memory` in `trx0trx.cc` | `trx_commit_in_memory` in `trx0trx.cc` |
+//! | the prepared transaction is synced | `trx_prepare` in `trx0trx.cc` | `innobase_flush_logs` in `ha_innodb.cc` |
+//! | the binary log is synced before InnoDB commits | `trx_group_commit_leader` in `log.cc` | `ordered_commit` in `binlog.cc` |
 
 use sqlx::{AssertSqlSafe, Executor as _, MySqlConnection, Row as _};
 

@@ -42,6 +42,7 @@ groups:
             one's ends. In that case, copy its claims to the new name, or redelivered messages will be processed again.
           runbook_url: idempotent-runtime/src/guide/runbook.md#a-handler-was-renamed
 
+      # Without `purge_every`, Prometheus misses each process's first purge, so a job that purges once never counts.
       - alert: NobodyPurges
         expr: |
           sum by (job) (increase(idempotent_messages_total[1d])) > 0

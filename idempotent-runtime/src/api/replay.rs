@@ -68,7 +68,8 @@ use crate::value::{decode, encode};
 ///
 /// A warning is logged, and the outcome is `Duplicate`, if a stored value does not deserialize, or if a field seems to
 /// have been renamed: a struct ignores a stored member that is not null, and writes a field that the stored JSON lacks.
-/// Removing one field while adding or aliasing another looks the same, even in separate deploys.
+/// Removing one field while adding or aliasing another looks the same, even in separate deploys. During a rolling deploy,
+/// another instance may still be able to replay such a value.
 ///
 /// These edits go unnoticed, so a repeat can get a wrong value, such as `None`:
 ///

@@ -24,7 +24,7 @@ pub trait Timestamp {
     fn unix_micros(&self) -> i64;
 }
 
-/// Seconds since 1970-01-01 00:00 UTC, such as Stripe's `created` field.
+/// Seconds since 1970-01-01 00:00 UTC, such as `created` in Stripe's v1 events. In its v2 events, that field is text.
 ///
 /// With the `serde` feature, it is serialized as a plain integer. Text formats such as JSON may also hold a float or a
 /// quoted number, whose fraction is dropped.

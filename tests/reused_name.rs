@@ -1,5 +1,7 @@
 //! A handler has a name that its program states as removed. Every `migrate` then fails, so this is a program of its own.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Error, idempotent, migrate};
 use sqlx::{SqlitePool, SqliteTransaction};
 
@@ -16,6 +18,6 @@ async fn a_handler_with_a_removed_name_is_refused() {
     let database = servers::Database::sqlite().await;
     let pool = SqlitePool::connect(database.url()).await.unwrap();
     let error = migrate(&pool).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::NotMigrated { .. }), "{error}");
     assert!(error.to_string().contains(r#"removed!("tests.send_fax")"#), "{error}");
 }

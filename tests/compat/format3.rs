@@ -1,5 +1,7 @@
 //! The data of format 3.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Error, Outcome, migrate};
 use serde_json::json;
 
@@ -44,7 +46,7 @@ async fn stored_fingerprints_reject_other_content<DB: Engine>() {
         errors.push(store_record(&db.pool, [0, 10], key, b"other".to_vec()).await.unwrap_err());
     }
     for error in errors {
-        assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. }), "{error}");
     }
 }
 

@@ -1,5 +1,6 @@
 //! Databases that are loaded from the fixtures.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
@@ -155,7 +156,7 @@ pub(crate) async fn assert_fixture_is_effective<DB: Engine>(pool: &Pool<DB>) {
         let receipt = Receipt { cents: payment.cents, note: payment.note.map(str::to_owned) };
         assert_eq!(pay(pool, &payment).await.unwrap(), Outcome::Replayed(receipt));
         let error = pay(pool, &Payment { cents: 900, ..payment }).await.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. }), "{error}");
     }
 
     let entity = Template::new("{topic}/0", &[&"eu/orders"]).unwrap();
@@ -188,6 +189,6 @@ pub(crate) fn upgrade_sql(heading: &str, index: usize) -> &'static str {
 
 #[track_caller]
 pub(crate) fn assert_not_migrated(error: &sqlx::Error, text: &str) {
-    assert!(matches!(Error::find(error), Some(Error::NotMigrated { .. })), "{error}");
+    assert_matches!(Error::find(error), Some(Error::NotMigrated { .. }), "{error}");
     assert!(error.to_string().contains(text), "{error}");
 }

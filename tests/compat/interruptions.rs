@@ -1,5 +1,6 @@
 //! Migrations that are killed, lose their connection, or take long.
 
+use std::assert_matches;
 use std::future::poll_fn;
 use std::path::Path;
 use std::pin::pin;
@@ -159,7 +160,7 @@ async fn no_request_hangs_on_a_dead_connection() {
             }
             assert!(task.is_finished(), "{request} hangs");
             let error = task.await.unwrap().unwrap_err();
-            assert!(matches!(&error, sqlx::Error::Io(error) if error.kind() == io::ErrorKind::TimedOut), "{error}");
+            assert_matches!(&error, sqlx::Error::Io(error) if error.kind() == io::ErrorKind::TimedOut);
         }
     }
     check::<Postgres>("pg_backend_pid", "COMMIT\0").await;

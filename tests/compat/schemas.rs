@@ -1,5 +1,7 @@
 //! PostgreSQL schemas: `migrate_in`, and `migrate` with a search path.
 
+use std::assert_matches;
+
 use futures_util::future::try_join_all;
 use idempotent_runtime::{Outcome, migrate, migrate_in};
 use servers::{Server, log};
@@ -45,7 +47,7 @@ async fn names_that_postgres_would_change_are_rejected() {
     let db = Db::empty().await;
     for schema in ["", &"é".repeat(32), "a\0b", "$user", "pg_temp"] {
         let error = migrate_in(&db.pool, schema).await.unwrap_err();
-        assert!(matches!(error, sqlx::Error::InvalidArgument(_)), "{error}");
+        assert_matches!(error, sqlx::Error::InvalidArgument(_));
     }
     assert_eq!(db.expiry_indexes().await, 0);
 }

@@ -1,5 +1,7 @@
 //! The methods that the compiler's errors of any release advise, as they are written there.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Error, idempotent};
 use sqlx::SqliteTransaction;
 
@@ -54,7 +56,7 @@ async fn every_advised_method_works() {
     };
     assert!(deliver(Some("a"), "1").await.unwrap().is_processed());
     let error = deliver(Some("a"), "2").await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. }), "{error}");
     let error = deliver(None, "2").await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::MissingKey { .. }), "{error}");
 }

@@ -1,5 +1,7 @@
 //! `return`, `?` and labelled breaks leave only the body, so the transaction still ends properly.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Outcome, idempotent};
 use sqlx::{SqlitePool, SqliteTransaction};
 
@@ -86,5 +88,5 @@ async fn every_exit_commits_or_rolls_back() {
         diverges(&pool, 3).await.unwrap();
     }
     assert_eq!(effects(&pool).await, 3);
-    assert!(matches!(labelled_break(&pool, 4).await, Ok(Outcome::Processed(4))));
+    assert_matches!(labelled_break(&pool, 4).await, Ok(Outcome::Processed(4)));
 }

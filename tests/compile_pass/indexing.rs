@@ -1,5 +1,6 @@
 //! Indexing in templates, on JSON values and on collections.
 
+use std::assert_matches;
 use std::collections::HashMap;
 
 use idempotent_runtime::Outcome::{self, Duplicate, Processed, Stale};
@@ -16,7 +17,7 @@ async fn stored_keys(pool: &SqlitePool) -> Vec<String> {
 #[track_caller]
 fn assert_missing_key(result: sqlx::Result<Outcome<()>>) {
     let error = result.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::MissingKey { .. }), "{error}");
 }
 
 #[idempotent(

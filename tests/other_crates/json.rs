@@ -1,5 +1,7 @@
 //! Checks that run in both builds. `sender` keeps the rows of one build apart from the other's.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Claim, Error, JsonExt as _, Outcome, Ties, UnixSeconds, deliver, position_of};
 use serde_json::{Value, json};
 use sqlx::SqlitePool;
@@ -47,7 +49,7 @@ pub(crate) async fn submit_bodies(pool: &SqlitePool, sender: &str, expected: Out
         for (same, different) in claims(parse(text)).into_iter().zip(claims(json!(0.2))) {
             assert_eq!(submit(pool, same).await.expect(text), expected, "{text}");
             let error = submit(pool, different).await.expect_err(text);
-            assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{text}: {error}");
+            assert_matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. }), "{text}: {error}");
         }
     }
 }
@@ -71,9 +73,9 @@ pub(crate) async fn check_fields(pool: &SqlitePool, sender: &str) {
 
     let error = |text| Claim::in_sequence("version", "entity", parse(text)).expect_err(text);
     for text in ["-0", "1.0", "1e2"] {
-        assert!(matches!(Error::find(&error(text)), Some(Error::InvalidNumber { .. })), "{text}");
+        assert_matches!(Error::find(&error(text)), Some(Error::InvalidNumber { .. }), "{text}");
     }
     for text in ["100000000000000000000", "-9223372036854775809"] {
-        assert!(matches!(Error::find(&error(text)), Some(Error::NumberTooLarge { .. })), "{text}");
+        assert_matches!(Error::find(&error(text)), Some(Error::NumberTooLarge { .. }), "{text}");
     }
 }

@@ -50,6 +50,7 @@ fn check_timestamp(claim: &Claim, now: i64) -> sqlx::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::time::Duration;
 
     use super::{Claim, Error, MAX_CLOCK_SKEW, check_timestamp};
@@ -67,7 +68,7 @@ mod tests {
         let claim = Claim::new("tests", "m").unwrap();
         check(&claim, NOW - MINUTE).unwrap();
         let error = check(&claim, NOW - MINUTE - 1).unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::Expired { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::Expired { .. }), "{error}");
         check(&Claim::in_sequence("tests", "entity", 1).unwrap(), 0).unwrap();
     }
 
@@ -76,7 +77,7 @@ mod tests {
         let claim = Claim::in_sequence("tests", "entity", 1).unwrap();
         check(&claim, NOW + MAX_CLOCK_SKEW).unwrap();
         let error = check(&claim, NOW + MAX_CLOCK_SKEW + 1).unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::FutureTimestamp { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::FutureTimestamp { .. }), "{error}");
         check(&Claim::new("tests", "m").unwrap(), i64::MAX).unwrap();
     }
 }

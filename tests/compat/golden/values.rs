@@ -1,5 +1,6 @@
 //! Key parts, timestamps and `idempotency_key` values.
 
+use std::assert_matches;
 use std::borrow::Cow;
 use std::num::{NonZeroI32, NonZeroI64, NonZeroU32, NonZeroU64};
 use std::rc::Rc;
@@ -73,7 +74,7 @@ fn bytes_json_and_templates_keep_their_text() -> sqlx::Result<()> {
     check(None, &[&json!(null), &json!(true), &json!(1.5), &json!([1]), &json!({})]);
     check(Some("2026-01-02"), &[&"2026-01-02".parse::<jiff::civil::Date>().ok()]);
     check(Some("order-a%2Db"), &[&Template::new("order-{id}", &[&"a-b"])?]);
-    assert!(matches!(Template::new("{a}{b}", &[&1, &2]), Err(sqlx::Error::InvalidArgument(_))));
+    assert_matches!(Template::new("{a}{b}", &[&1, &2]), Err(sqlx::Error::InvalidArgument(_)));
     Ok(())
 }
 

@@ -7,6 +7,8 @@ mod rollback;
 mod stored_event;
 mod stored_failures;
 
+use std::assert_matches;
+
 use idempotent_runtime::{deliver, join, purge, replay, testing};
 use servers::eventually;
 use sqlx::pool::PoolOptions;
@@ -217,7 +219,7 @@ async fn every_saved_response_is_replayed_after_the_old_table_is_dropped() {
     }
     let with_fingerprint = payment_claim(1, "k").unwrap().fingerprint("any content");
     let outcome = replay(&db.app, &with_fingerprint, async |tx| create_payment(tx, 1, 900).await).await;
-    assert!(matches!(outcome, Ok(Outcome::Replayed(_))), "{outcome:?}");
+    assert_matches!(outcome, Ok(Outcome::Replayed(_)));
     assert_eq!(db.count("payments").await, payments);
     assert!(pay(&db.app, 1, "new", 500).await.unwrap().is_processed());
 }
@@ -318,7 +320,7 @@ async fn imported_ids_are_duplicates_and_a_blank_one_stops_nothing() {
 
     for _ in 0..2 {
         let rejected = ids::import(&db.app).await.unwrap();
-        assert!(matches!(&rejected[..], [blank] if blank.starts_with("\" \":")), "{rejected:#?}");
+        assert_matches!(&rejected[..], [blank] if blank.starts_with("\" \":"), "{rejected:#?}");
     }
 
     assert_eq!(db.count("processed_messages").await, db.count("processed_orders").await - 1);

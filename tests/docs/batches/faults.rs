@@ -1,5 +1,6 @@
 //! Whatever fails in a chunk, each entry ends with one effect or with one dead letter.
 
+use std::assert_matches;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
@@ -103,7 +104,7 @@ impl Ledger {
         for number in 0..bodies.len() {
             let count = |numbers: &[usize]| numbers.iter().filter(|other| **other == number).count();
             // A body that ends the transaction can leave a dead letter with its effect.
-            assert!(matches!((count(&effects), count(&dead_letters)), (1, 0) | (0 | 1, 1)), "{number} of {context}");
+            assert_matches!((count(&effects), count(&dead_letters)), (1, 0) | (0 | 1, 1), "{number} of {context}");
         }
         dead_letters
     }

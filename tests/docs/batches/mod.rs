@@ -4,6 +4,8 @@ mod chunks;
 mod panics;
 mod sharing;
 
+use std::assert_matches;
+
 use idempotent_runtime::deliver_each;
 use sqlx::Executor as _;
 
@@ -80,7 +82,7 @@ async fn an_early_commit_with_each_leaves_every_message_claimed() {
     let claim = |id: usize| idempotent_runtime::Claim::new("docs.each", id).unwrap();
     let messages = (0..3).map(|id| (claim(id), ())).collect();
     let error = deliver_each(&db.app, messages, async |tx, _| tx.execute("COMMIT").await).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: true, .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: true, .. }), "{error}");
 
     for id in 0..3 {
         let again = deliver_each(&db.app, vec![(claim(id), ())], async |_, _| Ok::<_, sqlx::Error>(())).await;

@@ -1,5 +1,6 @@
 //! Items from the list of what messages share. Each test compares a batch with single deliveries, and tries the remedy.
 
+use std::assert_matches;
 use std::cell::RefCell;
 use std::collections::HashSet;
 
@@ -97,7 +98,7 @@ async fn a_rollback_loses_a_write_that_the_body_remembers_unless_it_asks_the_dat
         let claims = ids.map(|id| Claim::new(consumer, id));
         let batch = deliver_batch(&pool, claims, async |tx, index| add_customer(tx, lookup, ids[index]).await).await;
         let results: Vec<_> = per_message(batch).unwrap().collect();
-        assert!(matches!(results[..], [Ok(Outcome::Processed(())), Err(_)]), "{consumer}: {results:?}");
+        assert_matches!(results[..], [Ok(Outcome::Processed(())), Err(_)], "{consumer}: {results:?}");
     }
     let customers: Vec<i32> =
         sqlx::query_scalar("SELECT id FROM customers ORDER BY id").fetch_all(&pool).await.unwrap();

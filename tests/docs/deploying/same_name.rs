@@ -1,5 +1,7 @@
 //! A service that has a `processed_messages` of its own renames it, and keeps its rows and its history.
 
+use std::assert_matches;
+
 use futures_util::future::join_all;
 use idempotent_runtime::{Claim, Database, Error, Outcome, deliver, deliver_batch, migrate};
 use servers::Server;
@@ -47,7 +49,7 @@ where
     run(&format!("{create_account} '{}'", password(database.url()))).await;
     run(OLD_SERVICE).await;
     let error = migrate(&owner).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::NotMigrated { .. }), "{error}");
 
     // The rename comes before `migrate`.
     let migrator = migrator(&MIGRATIONS);

@@ -1,6 +1,8 @@
 //! The cases of a transaction that ends early, from the reference of `LossCause`, that
 //! the suite's `outlived` tests leave out.
 
+use std::assert_matches;
+
 use futures_util::FutureExt as _;
 use idempotent_runtime::{Claim, Disposition, Error, dead_letter, deliver, join, migrate};
 use servers::Database;
@@ -62,7 +64,7 @@ where
             let body =
                 async |tx: &mut Transaction<'_, DB>| Self::write_after_the_end(tx, Err(sqlx::Error::RowNotFound)).await;
             let error = deliver(&self.pool, &self.claim, body).await.unwrap_err();
-            assert!(matches!(error, sqlx::Error::RowNotFound), "{error}");
+            assert_matches!(error, sqlx::Error::RowNotFound);
             assert_eq!(self.effects().await, attempt);
         }
     }
@@ -90,7 +92,7 @@ where
 
 #[track_caller]
 fn assert_lost(error: &sqlx::Error, disposition: Disposition) {
-    assert!(matches!(Error::find(error), Some(Error::TransactionLost { claim_kept: false, .. })), "{error}");
+    assert_matches!(Error::find(error), Some(Error::TransactionLost { claim_kept: false, .. }), "{error}");
     assert_eq!(Disposition::of(error), disposition, "{error}");
 }
 

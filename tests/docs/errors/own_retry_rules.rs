@@ -1,5 +1,7 @@
 //! A service that had retry rules of its own before its handler was converted.
 
+use std::assert_matches;
+
 use futures_util::future::join_all;
 use idempotent_runtime::{Disposition, Error, idempotent, migrate};
 use servers::{Cut, Database, Proxy};
@@ -121,7 +123,7 @@ where
     async fn assert_takes_effect_once(&self, handler: Handler, cut: Cut) {
         for call in self.call_with_cuts(handler, cut).await {
             // On MariaDB, retries that wait for their cut connections' claims can deadlock, and then need another attempt.
-            assert!(matches!(call, Call { attempts: 2.., result: Ok(()) }), "{handler:?}, {cut:?}: {call:?}");
+            assert_matches!(call, Call { attempts: 2.., result: Ok(()) }, "{handler:?}, {cut:?}: {call:?}");
         }
         assert_eq!(self.rows("SELECT id FROM effects").await, CALLERS, "{handler:?}, {cut:?}");
         assert_eq!(self.rows("SELECT DISTINCT id FROM effects").await, CALLERS, "{handler:?}, {cut:?}");

@@ -1,5 +1,7 @@
 //! The rule that a caller's rights are checked before the call.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Outcome, idempotent};
 use sqlx::{PgExecutor, PgPool, PgTransaction};
 
@@ -29,7 +31,7 @@ async fn a_replay_skips_the_check_in_the_body_but_not_the_one_before_the_call() 
     assert_eq!(check_and_pay(&db.app, 7, "old").await.unwrap(), Outcome::Replayed(1));
 
     db.execute("DELETE FROM accounts").await;
-    assert!(matches!(pay_with_check(&db.app, 7, "new").await, Err(sqlx::Error::RowNotFound)));
+    assert_matches!(pay_with_check(&db.app, 7, "new").await, Err(sqlx::Error::RowNotFound));
     assert_eq!(pay_with_check(&db.app, 7, "old").await.unwrap(), Outcome::Replayed(1));
-    assert!(matches!(check_and_pay(&db.app, 7, "old").await, Err(sqlx::Error::RowNotFound)));
+    assert_matches!(check_and_pay(&db.app, 7, "old").await, Err(sqlx::Error::RowNotFound));
 }

@@ -184,7 +184,7 @@ async fn a_response_is_replayed_only_for_the_same_account_and_body() {
     assert_eq!(create_payment(&db.app, 2, Some("k"), "/", body).await.unwrap(), Outcome::Processed(2));
 
     let error = create_payment(&db.app, 1, Some("k"), "/", br#"{"cents": 900}"#).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. }), "{error}");
 }
 
 #[tokio::test]
@@ -193,7 +193,7 @@ async fn a_large_answer_in_a_table_is_made_once_and_its_id_is_replayed() {
     db.execute("CREATE TABLE answers (id serial, body text); GRANT ALL ON answers, answers_id_seq TO app").await;
     let (claim, answer) = (Claim::new("reports", "k").unwrap().sender(1), "a".repeat(1_500_000));
     let error = replay(&db.app, &claim, async |_| Ok::<_, sqlx::Error>(answer.clone())).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::ValueTooLarge { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::ValueTooLarge { .. }), "{error}");
 
     let store = async |tx: &mut PgTransaction<'_>| -> sqlx::Result<i32> {
         let insert = sqlx::query_scalar("INSERT INTO answers (body) VALUES ($1) RETURNING id");
@@ -227,7 +227,7 @@ async fn a_value_that_leaves_out_an_empty_list_fails_until_the_field_has_a_defau
     let db = Fixture::new().await;
     let claim = Claim::new("api.receipt", "key").unwrap().sender(1);
     for result in join_all((0..8).map(|_| replay(&db.app, &claim, book::<WithoutDefault>))).await {
-        assert!(matches!(result, Err(sqlx::Error::Encode(_))), "{result:?}");
+        assert_matches!(result, Err(sqlx::Error::Encode(_)));
     }
     assert_eq!(db.count("payments").await, 0);
 
@@ -247,7 +247,7 @@ async fn only_a_request_without_a_key_runs_again() {
     assert_eq!(request(Some("k")).await.unwrap(), Outcome::Replayed(3));
 
     let error = request(Some(" ")).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::MissingKey { .. }), "{error}");
     assert_eq!(db.count("payments").await, 3);
     assert_eq!(db.count("processed_messages").await, 1);
 }
@@ -313,7 +313,7 @@ async fn a_json_fingerprint_ignores_layout_but_tells_integers_from_floats() {
     assert!(request(r#"{"a":10,"b":1}"#).await.unwrap().is_processed());
     assert!(request(r#"{ "b": 1, "a": 10 }"#).await.unwrap().is_duplicate());
     let error = request(r#"{"a":10.0,"b":1}"#).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. }), "{error}");
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 mod offset_keys;
 mod stripe;
 
+use std::assert_matches;
 use std::time::UNIX_EPOCH;
 
 use idempotent_runtime::{Claim, Error, Outcome, Template, deliver, purge, testing};
@@ -32,7 +33,7 @@ async fn a_json_sender_must_be_a_string_or_an_integer() {
     let pool = sqlx::PgPool::connect_lazy(&format!("postgres://app@127.0.0.1:{}/app", servers::free_port())).unwrap();
     for tenant in [json!(null), json!(""), json!(true), json!(1.5), json!({ "id": 1 })] {
         let error = sent_by_json(&pool, "evt_1", &json!({ "tenant": tenant })).await.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{tenant}: {error}");
+        assert_matches!(Error::find(&error), Some(Error::MissingKey { .. }), "{tenant}: {error}");
     }
 }
 
@@ -41,11 +42,11 @@ async fn to_string_hides_a_missing_id_only_outside_the_template() {
     let pool = sqlx::PgPool::connect_lazy(&format!("postgres://app@127.0.0.1:{}/app", servers::free_port())).unwrap();
     for event in [json!({}), json!({ "id": null }), json!({ "id": "" })] {
         let error = keyed_by_json_text(&pool, &event).await.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::MissingKey { .. }), "{error}");
     }
     for event in [json!({}), json!({ "tenant": null }), json!({ "tenant": "" })] {
         let error = sent_by_json_text(&pool, "evt_1", &event).await.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::MissingKey { .. }), "{error}");
     }
     Claim::new("converted", json!({})["id"].to_string()).expect("the text `null` is a valid key");
 }
@@ -60,10 +61,10 @@ async fn an_untyped_event_has_one_effect() {
     event["id"] = json!("evt_2");
     event["time"] = json!("2020-01-01T00:00:00.000Z");
     let error = credit_payment(&db.app, &event).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::Expired { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::Expired { .. }), "{error}");
 
     let error = credit_payment(&db.app, &json!({})).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::MissingKey { .. }), "{error}");
     assert_eq!(db.count("payments").await, 1);
 }
 
@@ -115,7 +116,7 @@ async fn a_blank_default_fails_and_a_fixed_name_replaces_it_without_repeating_a_
     let (series, occurrence) = (Entry { uid: "a", date: None }, Entry { uid: "a", date: Some("1/2".to_owned()) });
     assert!(with_blank_default(&db.app, &occurrence, 1).await.unwrap().is_processed());
     let error = with_blank_default(&db.app, &series, 1).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::MissingKey { .. }), "{error}");
 
     // The second handler stands for the next version of the first.
     db.execute("UPDATE processed_messages_positions SET consumer = 'tests-docs.with_fixed_name'").await;
@@ -174,7 +175,7 @@ async fn a_template_reads_a_derived_id_a_borrowed_option_and_a_clone() {
     assert_eq!(db.count("processed_messages WHERE sender = 'eu' AND key = '7'").await, 1);
 
     let error = keyed_by_own_type(&db.app, &Order { id: OrderId(7), shop: None }).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::MissingKey { .. }), "{error}");
 
     keyed_by_clone(&db.app, &Order { id: OrderId(8), shop: None }).await.unwrap();
     assert_eq!(db.count("processed_messages WHERE key = '8'").await, 1);

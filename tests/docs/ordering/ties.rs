@@ -1,5 +1,7 @@
 //! What `ties = "run"` does to two events with one number.
 
+use std::assert_matches;
+
 use futures_util::future::try_join_all;
 use idempotent_runtime::{UnixSeconds, idempotent};
 use sqlx::{PgPool, PgTransaction};
@@ -37,7 +39,7 @@ async fn the_retry_of_an_older_tied_event_overwrites_the_newer() {
     let newer = Labelled { id: "evt_2", labels: &["a", "b"], ..older };
 
     let failed = set_labels(&db.owner, &older, Err(sqlx::Error::RowNotFound)).await;
-    assert!(matches!(failed, Err(sqlx::Error::RowNotFound)), "{failed:?}");
+    assert_matches!(failed, Err(sqlx::Error::RowNotFound));
     assert_eq!(send(&db.owner, &newer).await, ["a", "b"]);
     assert_eq!(send(&db.owner, &older).await, ["a"]);
     assert_eq!(send(&db.owner, &newer).await, ["a"], "a redelivery of the newer event");

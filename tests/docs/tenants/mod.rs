@@ -5,6 +5,8 @@ mod one_tenant_move;
 mod pooled_move;
 mod schema_move;
 
+use std::assert_matches;
+
 use idempotent_runtime::{Error, testing};
 use sqlx::AssertSqlSafe;
 
@@ -212,7 +214,7 @@ async fn a_delivery_that_finds_no_tables_names_the_tenants_page_before_migrate()
     for schema in ["missing", "without_usage"] {
         let mut tx = begin_in_schema(&db.app, schema).await.unwrap();
         let error = create_invoice(&mut tx, "a", "order-1").await.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::NotMigrated { .. }), "{error}");
         let text = error.to_string();
         assert!(text.find("guide::tenants").expect(&text) < text.find("migrate(").expect(&text), "{text}");
     }

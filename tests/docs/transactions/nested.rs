@@ -1,5 +1,7 @@
 //! What the transactions page and `docs/architecture.md` say about a cancelled nested `begin()` or `commit()`.
 
+use std::assert_matches;
+
 use futures_util::FutureExt as _;
 use idempotent_runtime::{Claim, Error, Outcome, deliver, join, migrate};
 use servers::{Database, Server};
@@ -33,7 +35,7 @@ where
 {
     let summarize = async |result: sqlx::Result<Outcome<()>>| {
         if let Err(error) = &result {
-            assert!(matches!(Error::find(error), Some(Error::TransactionLost { claim_kept: false, .. })), "{error}");
+            assert_matches!(Error::find(error), Some(Error::TransactionLost { claim_kept: false, .. }), "{error}");
         }
         let orders = pool.fetch_all("SELECT name FROM effects WHERE name = 'order'").await.unwrap();
         let invoices = pool.fetch_all("SELECT name FROM effects WHERE name = 'invoice'").await.unwrap();
@@ -94,7 +96,7 @@ async fn a_cancelled_commit_is_silent_only_after_an_earlier_rollback() {
             Ok(outcome) => assert!(rolls_back_first && outcome.is_processed()),
             Err(error) => {
                 assert!(!rolls_back_first, "{error}");
-                assert!(matches!(Error::find(&error), Some(Error::TransactionLost { .. })), "{error}");
+                assert_matches!(Error::find(&error), Some(Error::TransactionLost { .. }), "{error}");
             }
         }
         assert!(pool.fetch_all("SELECT name FROM effects").await.unwrap().is_empty());

@@ -3,6 +3,8 @@
 mod joined;
 mod widened;
 
+use std::assert_matches;
+
 use idempotent_runtime::{Claim, Outcome, dead_letter, deliver, is_transient, migrate};
 use servers::{Database, Server};
 use sqlx::error::DatabaseError;
@@ -252,7 +254,7 @@ mod sqlite {
             );
             pool.execute(AssertSqlSafe(trigger)).await.unwrap();
             let error = pay_out(&pool, "1").await.unwrap_err();
-            assert!(matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: false, .. })), "{error}");
+            assert_matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: false, .. }), "{error}");
             assert_eq!(Disposition::of(&error), Disposition::DeadLetter, "{error}");
             assert_eq!(payments(&pool).await, [0, 0, 0, 1]);
         }

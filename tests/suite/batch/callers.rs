@@ -1,5 +1,6 @@
 //! Callers that read no message's result. None may acknowledge a message that has no effect.
 
+use std::assert_matches;
 use std::error::Error as StdError;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -158,5 +159,5 @@ async fn the_whole_error_is_a_dead_letter_if_a_redelivery_would_hide_one() {
     let error = Box::pin(batch).await.unwrap_err();
     assert_eq!(Disposition::of(&error), Disposition::DeadLetter, "{error}");
     let error = sqlx::Error::from(error);
-    assert!(matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: true, .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: true, .. }), "{error}");
 }

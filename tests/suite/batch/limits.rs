@@ -1,5 +1,6 @@
 //! `batch`: how many messages share a transaction, for how long, and which of them a failure holds back.
 
+use std::assert_matches;
 use std::cell::Cell;
 use std::time::Duration;
 
@@ -78,5 +79,5 @@ async fn a_failure_holds_back_only_the_later_messages_of_its_own_entity() {
     let results = Box::pin(batch).await.unwrap();
     assert_eq!(labels(&results), table.map(|(_, expected)| expected));
     let error = results[7].as_ref().unwrap_err();
-    assert!(matches!(Error::find(error), Some(Error::PredecessorFailed { index: FAILING, .. })), "{error}");
+    assert_matches!(Error::find(error), Some(Error::PredecessorFailed { index: FAILING, .. }), "{error}");
 }

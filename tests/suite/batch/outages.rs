@@ -1,5 +1,6 @@
 //! A batch that cannot get a connection, or the claims of its messages.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ async fn a_batch_waits_for_an_exhausted_pool_once_and_counts_its_messages_as_fai
     let counts = count_outcomes(async {
         let claims = (0..3).map(|id| Claim::new("tests", id));
         let result = deliver_batch(&world.pool, claims, async |tx, _| record(tx, "m").await).await;
-        assert!(matches!(result, Err(sqlx::Error::PoolTimedOut)), "{result:?}");
+        assert_matches!(result, Err(sqlx::Error::PoolTimedOut));
     });
     assert_eq!(counts.await, ["3 failed"]);
     assert!(start.elapsed() < 2 * world.pool.options().get_acquire_timeout(), "{:?}", start.elapsed());

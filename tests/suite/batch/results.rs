@@ -1,5 +1,6 @@
 //! `batch`: many messages share a transaction, and each gets its own result.
 
+use std::assert_matches;
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::SystemTime;
@@ -136,7 +137,7 @@ async fn a_rejected_message_fails_alone() {
     let results = deliver_batch(&world.pool, claims, async |tx, _| record(tx, "m").await).await.unwrap();
     assert_eq!(labels(&results), ["processed", "Expired", "MissingKey", "processed"]);
     let error = results[1].as_ref().unwrap_err();
-    assert!(matches!(Error::find(error), Some(Error::Expired { index: Some(1), .. })), "{error}");
+    assert_matches!(Error::find(error), Some(Error::Expired { index: Some(1), .. }), "{error}");
     assert_eq!((world.effects().await, world.claims().await), (2, 2));
 }
 
@@ -202,7 +203,7 @@ async fn a_database_failure_fails_the_whole_call() {
     let world = World::new().await;
     world.run("DROP TABLE processed_messages").await;
     let error = each_result(act_on_all(&world.pool, &[("a", Act::Succeed), ("b", Act::Succeed)]).await).unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::NotMigrated { .. }), "{error}");
 }
 
 #[tokio::test]

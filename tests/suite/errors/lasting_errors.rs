@@ -1,5 +1,6 @@
 //! An error that another connection would repeat is returned as it is, and is not retried for long.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -35,7 +36,7 @@ async fn a_read_that_fails_on_a_live_connection_is_not_retried() {
     world.run("DROP TABLE processed_messages_positions").await;
     ATTEMPTS.store(0, Ordering::Relaxed);
     let error = position_of(&world.pool, "tests", "", "a").await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::NotMigrated { .. }), "{error}");
     assert_eq!(ATTEMPTS.load(Ordering::Relaxed), 1);
 }
 

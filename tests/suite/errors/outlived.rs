@@ -1,5 +1,6 @@
 //! A body that goes on after its transaction has ended, and returns `Ok`, makes its message a dead letter.
 
+use std::assert_matches;
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::time::{Duration, SystemTime};
@@ -139,7 +140,7 @@ async fn a_batch_reports_it_in_place_of_predecessor_failed() {
         _ => record(tx, "m").await,
     });
     let results = batch.await.unwrap();
-    assert!(matches!(results[0], Err(sqlx::Error::RowNotFound)), "{results:?}");
+    assert_matches!(results[0], Err(sqlx::Error::RowNotFound), "{results:?}");
     assert_eq!(labels(&results[2..]), ["PredecessorFailed", "processed"]);
     assert_paid_once(&world, results[1].as_ref().unwrap_err()).await;
     assert_eq!(world.effects().await, 1);

@@ -1,5 +1,6 @@
 //! `is_transient` and `http_status` tell errors that pass by themselves from those that do not, in any wrapper.
 
+use std::assert_matches;
 use std::error::Error as StdError;
 use std::future::pending;
 use std::io;
@@ -96,7 +97,7 @@ async fn a_delivery_in_progress_has_the_code_of_contention() {
     let error = error.unwrap_err().into_database_error().unwrap();
     let code = if <Db as sqlx::Database>::NAME == "SQLite" { "5" } else { "40001" };
     assert_eq!(error.code().as_deref(), Some(code));
-    assert!(matches!(*error.downcast(), Error::InProgress { .. }));
+    assert_matches!(*error.downcast(), Error::InProgress { .. });
 }
 
 #[tokio::test]

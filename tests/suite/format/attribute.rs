@@ -1,5 +1,7 @@
 //! What the attribute stores: the default consumer, each template, and the numbering of the parameters.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Claim, Error, Outcome, idempotent};
 use serde_json::{Value, json};
 use sqlx::Transaction;
@@ -92,7 +94,7 @@ async fn to_string_keeps_the_quotes_of_json_and_does_not_hide_a_missing_id() {
     for missing in [json!(null), json!(""), json!(" ")] {
         for values in [[&missing, &present, &present], [&present, &missing, &present], [&present, &present, &missing]] {
             let error = stringify(&world.pool, values, "a").await.unwrap_err();
-            assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{values:?}: {error}");
+            assert_matches!(Error::find(&error), Some(Error::MissingKey { .. }), "{values:?}: {error}");
         }
     }
 }

@@ -1,5 +1,6 @@
 //! A claim gives the key, sender and entity under which its rows are stored.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use idempotent_runtime::{Claim, Error, KeyPart, Outcome, Template, Ties, deliver, idempotent};
@@ -153,7 +154,7 @@ fn only_a_missing_sender_has_a_stored_form() {
     assert_eq!((keyed.stored_sender().unwrap(), keyless.stored_sender().unwrap()), ("", ""));
     for (stored, name) in [(keyless.stored_key(), "key"), (keyed.stored_entity(), "entity")] {
         let error = stored.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::MissingKey { part, .. }) if part == name), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::MissingKey { part, .. }) if part == name, "{error}");
     }
 }
 

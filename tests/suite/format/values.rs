@@ -1,5 +1,7 @@
 //! The keys of derived types, and the UUIDs that other services store.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Claim, Error, KeyPart, UnixSeconds};
 
 use crate::suite::harness::claim;
@@ -45,7 +47,7 @@ fn derived_types_keep_their_keys() {
     let missing: [&dyn KeyPart; _] = [&Newtype(None::<u8>), &Newtype(" "), &None::<Named>, &None::<Kind>];
     for value in missing {
         let error = Claim::new("tests", value).unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::MissingKey { .. }), "{error}");
     }
 }
 

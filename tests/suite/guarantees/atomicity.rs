@@ -1,6 +1,7 @@
 //! An error, a panic, cancellation or `kill -9` leaves neither claim nor effect before COMMIT is sent, and both or
 //! neither afterwards. The pool stays usable.
 
+use std::assert_matches;
 use std::future::pending;
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ async fn handler_error_rolls_back() {
         record(tx, "m").await?;
         Err(sqlx::Error::RowNotFound)
     });
-    assert!(matches!(result.await, Err(sqlx::Error::RowNotFound)));
+    assert_matches!(result.await, Err(sqlx::Error::RowNotFound));
     assert_rolled_back(&world, "m").await;
 }
 
@@ -42,7 +43,7 @@ async fn nested_delivery_times_out_on_a_single_connection_pool() {
     let options = PoolOptions::new().max_connections(1).acquire_timeout(Duration::from_secs(5));
     let world = World::with(options).await;
     let result = deliver_to(&world.pool, "m", async |_| world.deliver("inner").await.map(drop)).await;
-    assert!(matches!(result, Err(sqlx::Error::PoolTimedOut)), "{result:?}");
+    assert_matches!(result, Err(sqlx::Error::PoolTimedOut));
     assert_rolled_back(&world, "m").await;
 }
 

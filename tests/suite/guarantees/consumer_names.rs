@@ -1,5 +1,7 @@
 //! Every function refuses a consumer name that is invalid, or that two handlers share.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Claim, Error, KeyPart, deliver_each, idempotent, join, join_each, position_of, replay};
 use servers::log;
 use sqlx::Transaction;
@@ -11,7 +13,7 @@ use crate::suite::harness::{World, claim, claim_for, record};
 #[track_caller]
 fn assert_invalid<T>(result: sqlx::Result<T>, name: &str) {
     let error = result.map(drop).expect_err(name);
-    assert!(matches!(Error::find(&error), Some(Error::InvalidConsumer { consumer }) if *consumer == name), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::InvalidConsumer { consumer }) if *consumer == name, "{error}");
 }
 
 #[tokio::test]

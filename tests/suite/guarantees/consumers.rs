@@ -1,5 +1,6 @@
 //! Consumer names and the catalog. Handlers that share a name are rejected before they run.
 
+use std::assert_matches;
 use std::time::SystemTime;
 
 use idempotent_runtime::{Claim, Error, Outcome, catalog, deliver, idempotent};
@@ -97,7 +98,7 @@ async fn handlers_that_share_a_name_are_rejected() {
         deliver(&world.pool, &claim, async |tx| record(tx, "by hand").await).await,
     ] {
         let error = result.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::ConsumerCollision { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::ConsumerCollision { .. }), "{error}");
         let text = Error::find(&error).unwrap().to_string();
         assert!(text.contains("consumers::billing::grant_credit"), "{text}");
         assert!(text.contains("consumers::mail::send_receipt"), "{text}");
@@ -121,7 +122,7 @@ async fn handlers_from_one_macro_call_are_told_apart() {
     let world = World::new().await;
     for result in deliver_each!(&world.pool, u8 u16) {
         let error = result.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::ConsumerCollision { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::ConsumerCollision { .. }), "{error}");
     }
 }
 
@@ -137,7 +138,7 @@ async fn a_batch_function_does_not_collide_with_its_handler() {
     let world = World::new().await;
     assert!(mail::remind(&world.pool, 1).await.unwrap().is_processed());
     let results = each_result(mail::remind_all(&world.pool, &[1, 2]).await).unwrap();
-    assert!(matches!(results[..], [Ok(Outcome::Duplicate), Ok(Outcome::Processed(()))]), "{results:?}");
+    assert_matches!(results[..], [Ok(Outcome::Duplicate), Ok(Outcome::Processed(()))]);
     assert_eq!(world.effects().await, 2);
 }
 
@@ -160,7 +161,7 @@ async fn a_name_has_at_most_128_characters() {
     assert!(deliver(&world.pool, &claim, async |tx| record(tx, "128").await).await.unwrap().is_processed());
     for invalid in [name(129), "", "two words", "\u{e9}"] {
         let error = Claim::new(invalid, 1).unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::InvalidConsumer { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::InvalidConsumer { .. }), "{error}");
     }
 }
 

@@ -1,5 +1,7 @@
 //! Duplicates are logged and counted, and no other failure is reported as `Duplicate`.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Claim, Error, Outcome, deliver, idempotent, migrate, position_of, purge};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use servers::log;
@@ -97,7 +99,7 @@ async fn missing_or_incompatible_table_returns_not_migrated() {
         world.run(change).await;
         for key in ["before", "new"] {
             let error = world.deliver(key).await.expect_err(change);
-            assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{change}: {error}");
+            assert_matches!(Error::find(&error), Some(Error::NotMigrated { .. }), "{change}: {error}");
         }
         assert_eq!(world.effects().await, 1, "{change}");
     }
@@ -115,7 +117,7 @@ async fn every_function_reports_missing_tables() {
         position_of(&world.pool, "tests", "", "m").await.map(drop),
     ] {
         let error = result.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::NotMigrated { .. }), "{error}");
     }
     migrate(&world.pool).await.unwrap();
     assert!(world.deliver("m").await.unwrap().is_processed());

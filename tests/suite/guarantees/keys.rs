@@ -1,5 +1,6 @@
 //! Different keys never collide, whatever their bytes, case, accents, spaces or length.
 
+use std::assert_matches;
 use std::iter;
 
 use idempotent_runtime::{Claim, Error, Outcome, Template, deliver, idempotent};
@@ -66,14 +67,14 @@ async fn a_part_that_is_absent_empty_or_blank_is_rejected() {
     let world = World::new().await;
     for blank in iter::once(None).chain(["", " ", "\t\r\n", "\u{a0}\u{3000}"].map(Some)) {
         let error = by_two_parts(&world.pool, blank, "right").await.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::MissingKey { part, .. }) if part == "left"), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::MissingKey { part, .. }) if part == "left", "{error}");
         for result in [Claim::new("tests", blank), Claim::new("tests", ("left", blank))] {
             let error = result.unwrap_err();
-            assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+            assert_matches!(Error::find(&error), Some(Error::MissingKey { .. }), "{error}");
         }
     }
     let error = by_id(&world.pool, "", "key").await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::MissingKey { .. }), "{error}");
     assert_eq!((world.effects().await, world.claims().await), (0, 0));
 }
 
@@ -101,7 +102,7 @@ async fn a_template_builds_the_same_claim_as_the_attribute() -> sqlx::Result<()>
 
     assert_eq!(ship_order(&world.pool, id, region, 100).await?, Outcome::Duplicate);
     let error = ship_order(&world.pool, id, region, 900).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. }), "{error}");
     assert!(!revise_order(&world.pool, id, 4).await?.is_processed());
     assert_eq!(world.effects().await, 0);
     Ok(())
@@ -123,7 +124,7 @@ async fn any_non_empty_bytes_are_a_key() {
         assert_eq!(again.await.unwrap(), Outcome::Duplicate, "{id:?}");
     }
     let error = by_binary_id(&world.pool, b"").await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::MissingKey { .. }), "{error}");
 }
 
 /// The compiler's note for a timestamp advises this form.

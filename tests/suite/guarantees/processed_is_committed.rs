@@ -1,5 +1,6 @@
 //! `Processed` means that the claim's transaction was still open when the handler returned, and then committed.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use idempotent_runtime::{Disposition, Error, replay};
@@ -61,7 +62,7 @@ async fn claim_kept_ignores_the_claim_of_another_delivery() {
         world.deliver("m").await.map(drop)
     });
     let error = result.await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: false, .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: false, .. }), "{error}");
     assert_eq!(world.effects().await, 1);
 }
 

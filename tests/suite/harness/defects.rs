@@ -1,5 +1,7 @@
 //! Reads the defects that `migrate` logs about altered tables, and runs their repairs.
 
+use std::assert_matches;
+
 use idempotent_runtime::migrate;
 use servers::log;
 
@@ -22,7 +24,7 @@ pub(crate) async fn defects(world: &World) -> Vec<String> {
 /// Asserts that `migrate` reports this defect and no other. Returns the repair that it names.
 pub(crate) async fn only_defect(world: &World, table: &str, defect: &str) -> String {
     let defects = defects(world).await;
-    assert!(matches!(&*defects, [line] if line.contains(&format!("{table} {defect}"))), "{defects:?}");
+    assert_matches!(&*defects, [line] if line.contains(&format!("{table} {defect}")), "{defects:?}");
     defects[0].split_once("Repair: ").unwrap().1.to_owned()
 }
 

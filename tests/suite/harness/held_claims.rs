@@ -1,5 +1,6 @@
 //! Holds claims, and times the calls that wait for them.
 
+use std::assert_matches;
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
@@ -25,6 +26,6 @@ pub(crate) async fn hold(world: &World, keys: &[&str]) -> Transaction<'static, D
 pub(crate) async fn assert_gives_up_after<T: Debug>(wait: Duration, call: impl Future<Output = sqlx::Result<T>>) {
     let start = Instant::now();
     let error = call.await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::InProgress { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::InProgress { .. }), "{error}");
     assert!((wait..wait + SLACK).contains(&start.elapsed()), "{:?} instead of {wait:?}", start.elapsed());
 }

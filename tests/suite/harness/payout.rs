@@ -1,5 +1,7 @@
 //! A payout to eight accounts, with a nested transaction for each.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Disposition, Error, http_status, is_transient};
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _};
 
@@ -37,7 +39,7 @@ pub(crate) async fn most_payments(world: &World) -> i64 {
 
 #[track_caller]
 pub(crate) fn assert_outlived(error: &(dyn std::error::Error + 'static)) {
-    assert!(matches!(Error::find(error), Some(Error::TransactionLost { claim_kept: false, .. })), "{error}");
+    assert_matches!(Error::find(error), Some(Error::TransactionLost { claim_kept: false, .. }), "{error}");
     assert_eq!(Disposition::of(error), Disposition::DeadLetter, "{error}");
     assert_eq!((is_transient(error), http_status(error)), (false, 500), "{error}");
 }

@@ -1,5 +1,6 @@
 //! Failures at or just before COMMIT.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use idempotent_runtime::Error;
@@ -35,7 +36,7 @@ async fn killed_commit_returns_commit_unknown() {
         });
         let (result, _) = tokio::join!(delivery, end);
         let error = result.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::CommitUnknown { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::CommitUnknown { .. }), "{error}");
         locker.execute("UNLOCK TABLES").await.unwrap();
         deliver_to(&pool, command, async |tx| record(tx, command).await).await.unwrap();
     }
@@ -69,7 +70,7 @@ async fn reply_to_an_earlier_request_is_not_taken_for_the_commit() {
             sqlx::raw_sql(statements).execute(&mut **tx).await.map(drop)
         });
         let error = delivery.await.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::CommitUnknown { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::CommitUnknown { .. }), "{error}");
         world.deliver(statements).await.unwrap();
         assert_eq!(world.effects().await, messages);
     }

@@ -1,5 +1,7 @@
 //! Galera can report a conflict at any statement, including the one that creates the savepoint of a `join`.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Error, is_transient, join};
 use servers::Proxy;
 use sqlx::MySqlPool;
@@ -21,6 +23,6 @@ async fn a_conflict_at_the_savepoint_is_a_lost_transaction() {
     let error = join(&mut tx, &claim("m"), async |tx| record(tx, "m").await).await.unwrap_err();
 
     assert_eq!(proxy.replacements(), 1);
-    assert!(matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: false, .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: false, .. }), "{error}");
     assert!(is_transient(&error), "{error}");
 }

@@ -1,5 +1,6 @@
 //! In the application's transaction, a `join` opens a level of sqlx as a safety net, and commits that level when it ends.
 
+use std::assert_matches;
 use std::mem;
 use std::time::Duration;
 
@@ -87,7 +88,7 @@ async fn a_body_can_read_a_table_whose_engine_has_no_savepoints() {
     let mut tx = begin_and_write(&world.pool).await;
     let fails = async |tx: &mut Tx<'_>| read_and_write(tx).await.and(Err::<(), _>(sqlx::Error::RowNotFound));
     let error = join(&mut tx, &claim("m"), fails).await.unwrap_err();
-    assert!(matches!(error, sqlx::Error::RowNotFound), "{error}");
+    assert_matches!(error, sqlx::Error::RowNotFound);
     tx.commit().await.unwrap();
     assert_eq!(take_effects(&world).await, ["caller"]);
 }
@@ -135,7 +136,7 @@ async fn a_nested_transaction_that_the_body_leaves_open_ends_with_the_call() {
             if fails { Err(sqlx::Error::RowNotFound) } else { Ok(()) }
         };
         let result = join(&mut tx, &claim("m"), body).await;
-        assert!(matches!(result, Ok(Outcome::Processed(())) | Err(sqlx::Error::RowNotFound)), "{result:?}");
+        assert_matches!(result, Ok(Outcome::Processed(())) | Err(sqlx::Error::RowNotFound));
         tx.commit().await.unwrap();
         assert_eq!(take_effects(&world).await, expected);
     }

@@ -1,5 +1,7 @@
 //! What the runtime's `store/sqlx_internals.rs` assumes about sqlx on MySQL and MariaDB. These tests call only sqlx.
 
+use std::assert_matches;
+
 use futures_util::FutureExt as _;
 use servers::{Proxy, eventually};
 use sqlx::mysql::MySqlTransactionManager;
@@ -38,7 +40,7 @@ async fn each_flush_reads_one_unread_error() {
     // Dropping the two levels queues rollbacks to savepoints that are gone.
     tx.begin().await.unwrap().begin().await.unwrap().execute("ROLLBACK; BEGIN").await.unwrap();
     for _ in 0..2 {
-        assert!(matches!(tx.flush().await, Err(sqlx::Error::Database(_))));
+        assert_matches!(tx.flush().await, Err(sqlx::Error::Database(_)));
     }
     tx.flush().await.unwrap();
 }

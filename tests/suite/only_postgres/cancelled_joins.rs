@@ -1,5 +1,7 @@
 //! The first request of a `join` opens a cursor, whose name later deliveries use again.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Disposition, Error, Outcome, join};
 use servers::Proxy;
 use sqlx::pool::PoolOptions;
@@ -64,7 +66,7 @@ async fn a_body_that_closes_the_cursor_or_commits_is_retried_and_stores_nothing(
             record(tx, "after").await
         };
         let error = join(&mut world.pool.begin().await.unwrap(), &claim("m"), body).await.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::TransactionLost { .. })), "{statement}: {error}");
+        assert_matches!(Error::find(&error), Some(Error::TransactionLost { .. }), "{statement}: {error}");
         assert_eq!(Disposition::of(&error), Disposition::Retry, "{statement}: {error}");
         assert_eq!((world.effects().await, world.claims().await), (0, 0), "{statement}");
     }

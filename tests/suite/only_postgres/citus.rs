@@ -1,5 +1,6 @@
 //! Citus, with the library's tables and the application's table distributed by tenant.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use idempotent_runtime::{Error, Outcome, deliver, idempotent, migrate, position_of, purge, purge_in};
@@ -124,7 +125,7 @@ async fn waits_are_bounded_with_and_without_set_propagation() {
                 let claim = claim.clone().wait(Duration::from_millis(wait));
                 let delivery = deliver(&world.pool, &claim, async |_| sqlx::Result::<()>::Ok(()));
                 let error = timeout(Duration::from_secs(30), delivery).await.expect(setting).unwrap_err();
-                assert!(matches!(Error::find(&error), Some(Error::InProgress { .. })), "{setting}: {error}");
+                assert_matches!(Error::find(&error), Some(Error::InProgress { .. }), "{setting}: {error}");
             }
             sqlx::Result::<()>::Ok(())
         });

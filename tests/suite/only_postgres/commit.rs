@@ -1,5 +1,6 @@
 //! Failures at or just before COMMIT.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use idempotent_runtime::{Disposition, Error, is_transient};
@@ -26,7 +27,7 @@ async fn reply_to_an_earlier_request_is_not_taken_for_the_commit() {
             }
         });
         let error = delivery.await.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::CommitUnknown { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::CommitUnknown { .. }), "{error}");
         world.deliver(statements).await.unwrap();
         assert_eq!(world.effects().await, messages);
         world.assert_pool_is_healthy(statements).await;
@@ -106,7 +107,7 @@ async fn killed_or_timed_out_commit_returns_commit_unknown() {
             }
         };
         let ((number, error), ()) = tokio::join!(until_unknown, end);
-        assert!(matches!(Error::find(&error), Some(Error::CommitUnknown { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::CommitUnknown { .. }), "{error}");
         run("ALTER SYSTEM RESET synchronous_standby_names").await;
         run("SELECT pg_reload_conf()").await;
         assert!(deliver(number).await.unwrap().is_duplicate());
@@ -148,7 +149,7 @@ async fn cancelled_commit_returns_commit_unknown() {
         CREATE CONSTRAINT TRIGGER cancel AFTER INSERT ON effects INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION cancel()";
     world.run(trigger).await;
     let error = world.deliver("m").await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::CommitUnknown { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::CommitUnknown { .. }), "{error}");
 }
 
 /// An abandoned COPY makes sqlx match replies to the wrong requests.

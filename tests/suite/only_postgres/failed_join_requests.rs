@@ -1,5 +1,7 @@
 //! The server fails each request of a `join` in turn. A caller that obeys "After the call" in the guide loses nothing.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Claim, Error, Outcome, is_transient, join};
 use servers::Proxy;
 use sqlx::PgPool;
@@ -48,7 +50,7 @@ async fn a_failed_savepoint_is_transient_if_its_cause_is() {
     let world = World::new().await;
     for (code, expected) in [(QUERY_CANCELED, true), (OUT_OF_MEMORY, false)] {
         let error = Case { message: Message::New, code, request: 0 }.run(&world).await.unwrap().unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: false, .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: false, .. }), "{error}");
         assert_eq!(is_transient(&error), expected, "{error}");
     }
 }

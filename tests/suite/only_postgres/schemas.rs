@@ -1,5 +1,7 @@
 //! What `migrate` and `migrate_in` refuse or report about PostgreSQL's schemas.
 
+use std::assert_matches;
+
 use idempotent_runtime::{migrate, migrate_in};
 use servers::{Proxy, log};
 use sqlx::PgPool;
@@ -49,7 +51,7 @@ async fn a_name_is_refused_only_if_postgres_would_change_it_or_reserves_it() {
         ("pg_tenant", "reserves"),
     ] {
         let error = migrate_in(&world.pool, schema).await.expect_err(schema);
-        assert!(matches!(&error, sqlx::Error::InvalidArgument(text) if text.contains(problem)), "{error}");
+        assert_matches!(&error, sqlx::Error::InvalidArgument(text) if text.contains(problem));
     }
     log::start();
     for schema in ["a", &"a".repeat(63), "$users", "pgx", "PG_a", "a_pg_b", "tenant"] {

@@ -1,5 +1,7 @@
 //! Deliveries on connections with non-default settings.
 
+use std::assert_matches;
+
 use idempotent_runtime::Error;
 use sqlx::Executor as _;
 
@@ -11,7 +13,7 @@ async fn shorter_statement_timeout_still_returns_in_progress() {
     let mut holder = world.pool.begin().await.unwrap();
     assert!(claim_in(&mut holder, &claim("m")).await.unwrap());
     let error = world.deliver("m").await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::InProgress { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::InProgress { .. }), "{error}");
 }
 
 #[tokio::test]
@@ -24,12 +26,12 @@ async fn errors_are_recognized_in_any_server_language() {
         Ok(())
     });
     let error = result.await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: false, .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: false, .. }), "{error}");
     let committed = deliver_to(&world.pool, "m", async |tx| tx.execute("COMMIT").await.map(drop));
     let error = committed.await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: true, .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: true, .. }), "{error}");
     assert!(world.deliver("m").await.unwrap().is_duplicate());
     world.run("DROP TABLE processed_messages").await;
     let error = world.deliver("m").await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::NotMigrated { .. }), "{error}");
 }

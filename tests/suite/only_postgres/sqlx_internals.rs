@@ -1,5 +1,7 @@
 //! What the runtime's `store/sqlx_internals.rs` assumes about sqlx on PostgreSQL. These tests call only sqlx.
 
+use std::assert_matches;
+
 use futures_util::FutureExt as _;
 use servers::{Proxy, eventually};
 use sqlx::postgres::PgTransactionManager;
@@ -57,7 +59,7 @@ async fn begin_with_does_not_wait_for_earlier_replies() {
         .await;
 
     let mut tx = world.pool.begin().await.unwrap();
-    assert!(matches!(tx.begin_with("SELECT 1").await, Err(sqlx::Error::InvalidSavePointStatement)));
+    assert_matches!(tx.begin_with("SELECT 1").await, Err(sqlx::Error::InvalidSavePointStatement));
 }
 
 #[tokio::test]

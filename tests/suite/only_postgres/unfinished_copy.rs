@@ -1,5 +1,7 @@
 //! After an unfinished `COPY`, sqlx gives each request the previous one's reply. Such a connection is never used again.
 
+use std::assert_matches;
+
 use futures_util::TryStreamExt as _;
 use idempotent_runtime::{Disposition, Error, is_transient, join};
 use servers::{Cut, Proxy, Server, eventually};
@@ -95,7 +97,7 @@ async fn the_pool_survives_whatever_the_caller_does_with_its_transaction() {
                     "rollback" => _ = tx.rollback().await,
                     _ => _ = tx.commit().await.expect_err(&context),
                 }
-                assert!(matches!(Error::find(&error), Some(Error::TransactionLost { .. })), "{context}: {error}");
+                assert_matches!(Error::find(&error), Some(Error::TransactionLost { .. }), "{context}: {error}");
                 assert_failed_cleanly(&world, &error, &context).await;
             }
         }
@@ -158,7 +160,7 @@ async fn an_aborted_copy_keeps_the_handlers_error_and_the_callers_transaction() 
     };
     let mut tx = world.pool.begin().await.unwrap();
     record(&mut tx, "caller").await.unwrap();
-    assert!(matches!(join(&mut tx, &claim("file"), body).await, Err(sqlx::Error::RowNotFound)));
+    assert_matches!(join(&mut tx, &claim("file"), body).await, Err(sqlx::Error::RowNotFound));
     tx.commit().await.unwrap();
     assert_eq!((world.effects().await, world.claims().await), (1, 0));
 }
@@ -235,7 +237,7 @@ async fn a_restricted_role_can_have_its_session_closed() {
     let sql = format!("BEGIN; SET SESSION AUTHORIZATION {role}; COMMIT AND CHAIN");
     let mut tx = connection.begin_with(AssertSqlSafe(sql)).await.unwrap();
     let error = Unfinished::In.fail_joined(&mut tx).await.unwrap_err();
-    assert!(matches!(tx.commit().await, Err(sqlx::Error::Io(_))), "{error}");
+    assert_matches!(tx.commit().await, Err(sqlx::Error::Io(_)), "{error}");
     drop(connection);
     assert_failed_cleanly(&world, &error, "restricted").await;
 }

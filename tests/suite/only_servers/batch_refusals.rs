@@ -1,5 +1,6 @@
 //! A server may refuse what only a shared transaction asks of it. That is no outage.
 
+use std::assert_matches;
 use std::cell::Cell;
 
 use idempotent_runtime::{Claim, Error};
@@ -47,7 +48,7 @@ async fn an_error_that_a_message_also_gets_alone_is_an_outage() {
     log::start();
     let claims = (0..10).map(|index| Claim::new("tests", index));
     let error = deliver_batch(&world.pool, claims, async |tx, _| record(tx, "m").await).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::NotMigrated { .. }), "{error}");
     assert_eq!(reasons_for_not_sharing(""), 0, "{}", log::text());
 }
 

@@ -1,5 +1,6 @@
 //! A body that the library cancels after two seconds leaves nothing behind, and costs no message its result.
 
+use std::assert_matches;
 use std::cell::Cell;
 use std::future::pending;
 use std::time::Duration;
@@ -245,7 +246,7 @@ async fn a_batch_gives_up_if_the_pool_stays_exhausted_after_a_cancelled_body() {
         pending().await
     });
     let result = exhaust_pool(&world.pool, &has_stalled, batch).await;
-    assert!(matches!(result, Err(sqlx::Error::PoolTimedOut)), "{result:?}");
+    assert_matches!(result, Err(sqlx::Error::PoolTimedOut));
 }
 
 /// The body loses its transaction, as in a deadlock on MySQL, and another worker applies a later offset meanwhile.

@@ -1,5 +1,7 @@
 //! A lost reply to COMMIT returns `CommitUnknown`, which a redelivery resolves.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Claim, Disposition, Error};
 use servers::{Cut, FrozenClock, Proxy};
 use sqlx::pool::PoolOptions;
@@ -21,7 +23,7 @@ async fn redelivery_resolves_a_lost_commit_reply() {
         let deliver = || deliver_to(&pool, &key, async |tx| record(tx, "m").await);
         proxy.cut(cut);
         let error = deliver().await.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::CommitUnknown { .. })), "{key}: {error}");
+        assert_matches!(Error::find(&error), Some(Error::CommitUnknown { .. }), "{key}: {error}");
         assert_eq!(Disposition::of(&error), Disposition::Retry);
         assert_eq!(deliver().await.unwrap().is_duplicate(), committed);
     }
@@ -37,7 +39,7 @@ async fn a_lost_commit_reply_is_an_io_error_that_is_found_in_any_wrapper() {
         proxy.cut(Cut::Before("COMMIT"));
         let error = deliver_to(&pool, "m", async |tx| record(tx, "m").await).await.unwrap_err();
         assert!(is_aborted_connection(&error), "{error:?}");
-        assert!(matches!(Error::find(&error), Some(Error::CommitUnknown { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::CommitUnknown { .. }), "{error}");
         error
     })
     .await;
@@ -73,7 +75,7 @@ async fn a_lost_reply_fails_the_whole_batch_only_if_the_commit_was_shared() {
     let error = send(&["a", "b"]).await.unwrap_err();
     resume();
     assert!(is_aborted_connection(&error), "{error:?}");
-    assert!(matches!(Error::find(&error), Some(Error::CommitUnknown { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::CommitUnknown { .. }), "{error}");
 
     assert_eq!(labels(&send(&["alone", "a", "b"]).await.unwrap()), ["duplicate"; 3]);
     assert_eq!(world.effects().await, 3);

@@ -1,5 +1,6 @@
 //! `batch`, `join` and `isolation` beside other writers.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -93,8 +94,9 @@ async fn a_join_never_acknowledges_other_content_that_was_committed_after_its_sn
     deliver(&world.pool, &claim("m").fingerprint(100), async |tx| record(tx, "m").await).await.unwrap();
     let error = join(&mut tx, &claim("m").fingerprint(900), async |tx| record(tx, "m").await).await.unwrap_err();
     // With `innodb_snapshot_isolation`, MariaDB ends the transaction instead.
-    assert!(
-        matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. } | Error::TransactionLost { .. })),
+    assert_matches!(
+        Error::find(&error),
+        Some(Error::FingerprintMismatch { .. } | Error::TransactionLost { .. }),
         "{error}"
     );
 }

@@ -1,5 +1,6 @@
 //! Lock waits and deadlocks.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use idempotent_runtime::{Claim, Error, Outcome, deliver, deliver_each, join};
@@ -71,7 +72,7 @@ async fn deadlock_victim_is_never_processed() {
     let results = <[_; 2]>::from(tokio::join!(transfer(1, 2), transfer(2, 1)));
     let lost = results.iter().filter_map(|result| result.as_ref().err()).collect::<Vec<_>>();
     let [lost] = lost[..] else { panic!("expected one deadlock victim: {results:?}") };
-    assert!(matches!(Error::find(lost), Some(Error::TransactionLost { claim_kept: false, .. })), "{lost}");
+    assert_matches!(Error::find(lost), Some(Error::TransactionLost { claim_kept: false, .. }), "{lost}");
     assert_eq!((world.effects().await, world.claims().await), (1, 1));
     assert_eq!(world.number("SELECT count(*) FROM accounts WHERE cents <> 0").await, 2);
 }

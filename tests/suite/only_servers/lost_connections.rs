@@ -1,5 +1,6 @@
 //! Claim and effect stay atomic when the connection is lost.
 
+use std::assert_matches;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -110,7 +111,7 @@ async fn unresponsive_connection_times_out_after_a_minute() {
         tokio::time::resume();
     };
     let (result, ()) = tokio::join!(deliver_to(&pool, "m", async |tx| record(tx, "m").await), a_minute);
-    assert!(matches!(&result, Err(sqlx::Error::Io(error)) if error.kind() == ErrorKind::TimedOut), "{result:?}");
+    assert_matches!(&result, Err(sqlx::Error::Io(error)) if error.kind() == ErrorKind::TimedOut);
     assert!(deliver_to(&pool, "m", async |tx| record(tx, "m").await).await.unwrap().is_processed());
 }
 

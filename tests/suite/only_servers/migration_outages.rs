@@ -1,5 +1,6 @@
 //! What `migrate` reports when a server does not answer one of its requests.
 
+use std::assert_matches;
 use std::io::ErrorKind;
 use std::pin::pin;
 use std::time::Duration;
@@ -66,7 +67,7 @@ async fn assert_gives_up_after(probes: &[(u64, Probe)]) {
     // The migration has given up, and now waits for its connection to recover or close.
     drop(proxy);
     let error = step(migration, 0, PROBED).await.expect("the migration should give up").unwrap_err();
-    assert!(matches!(&error, sqlx::Error::Io(error) if error.kind() == ErrorKind::TimedOut), "{error}");
+    assert_matches!(&error, sqlx::Error::Io(error) if error.kind() == ErrorKind::TimedOut);
 }
 
 #[tokio::test]

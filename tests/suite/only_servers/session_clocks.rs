@@ -1,5 +1,6 @@
 //! Expiry depends on the database's clock when the claim is inserted, not on a time zone or the client's clock.
 
+use std::assert_matches;
 use std::time::{Duration, SystemTime};
 
 use idempotent_runtime::{Error, Outcome, deliver, deliver_each, purge};
@@ -70,7 +71,7 @@ async fn a_message_that_expires_while_it_waits_is_refused() {
             holder.rollback().await.unwrap();
         });
         let error = result.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::Expired { .. })), "{keys:?}: {error}");
+        assert_matches!(Error::find(&error), Some(Error::Expired { .. }), "{keys:?}: {error}");
     }
     assert_eq!((world.effects().await, world.claims().await), (0, 0));
 }

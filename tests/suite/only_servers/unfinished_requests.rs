@@ -1,5 +1,6 @@
 //! A `join` handler that leaves a request unfinished does not spoil the pool.
 
+use std::assert_matches;
 use std::cell::Cell;
 
 use futures_util::TryStreamExt as _;
@@ -57,7 +58,7 @@ async fn the_unread_error_of_an_abandoned_statement_does_not_cost_the_caller_its
         while drop_after(1, tx.execute("SELECT * FROM missing")).await.is_some() {}
         Err(sqlx::Error::RowNotFound)
     };
-    assert!(matches!(join(&mut tx, &claim("m"), body).await, Err(sqlx::Error::RowNotFound)));
+    assert_matches!(join(&mut tx, &claim("m"), body).await, Err(sqlx::Error::RowNotFound));
     tx.commit().await.unwrap();
     assert_eq!((world.effects().await, world.claims().await), (1, 0));
 }

@@ -1,5 +1,6 @@
 //! Transactions that SQLite rolls back.
 
+use std::assert_matches;
 use std::cell::Cell;
 
 use idempotent_runtime::{Claim, Disposition, Error, idempotent, is_transient, join, join_replay, replay};
@@ -59,7 +60,7 @@ async fn a_correct_body_whose_value_fills_the_disk_is_retried() {
     let joined = join_replay(&mut world.pool.begin().await.unwrap(), &claim("m"), body).await.unwrap_err();
     for error in [in_plain_transaction, alone, joined] {
         assert_eq!((Disposition::of(&error), is_transient(&error)), (Disposition::Retry, false), "{error}");
-        assert!(matches!(Error::find(&error), None | Some(Error::TransactionLost { .. })), "{error}");
+        assert_matches!(Error::find(&error), None | Some(Error::TransactionLost { .. }), "{error}");
     }
     assert_eq!((world.effects().await, world.claims().await), (0, 0));
 }
@@ -78,7 +79,7 @@ async fn a_claim_that_fills_the_disk_loses_the_callers_transaction_and_is_no_out
         }
     }
     let error: sqlx::Error = error.expect("the disk should fill");
-    assert!(matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: false, .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: false, .. }), "{error}");
     assert!(!is_transient(&error), "{error}");
     assert!(log::has_line(&["the caller's transaction was lost", "code: 13"]), "{}", log::text());
 }

@@ -1,5 +1,6 @@
 //! Deliveries while another process recovers the write-ahead log, which gives the extended code `SQLITE_BUSY_RECOVERY`.
 
+use std::assert_matches;
 use std::env;
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -43,7 +44,7 @@ async fn wait_applies_during_recovery() {
     assert_eq!(error.as_database_error().unwrap().code().unwrap(), "261");
     let claim = claim("m").wait(Duration::from_millis(100));
     let error = deliver(&world.pool, &claim, async |tx| record(tx, "m").await).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::InProgress { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::InProgress { .. }), "{error}");
 
     recovery.wait().await.unwrap();
     assert!(world.deliver("m").await.unwrap().is_processed());

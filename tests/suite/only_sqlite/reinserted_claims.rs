@@ -1,5 +1,7 @@
 //! A batch deletes the claim of a stale message, and inserts it again for a later message with the same key.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Error, deliver, deliver_each};
 
 use crate::suite::harness::{World, claim, record};
@@ -18,6 +20,6 @@ async fn the_later_message_does_not_run_if_another_delivery_takes_the_key_in_bet
 
     let messages = [4, 6].map(|number| (claim("m").sequence("order", number), ())).into();
     let error = deliver_each(&world.pool, messages, async |tx, _| record(tx, "m").await).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::InProgress { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::InProgress { .. }), "{error}");
     assert_eq!(world.effects().await, 1);
 }

@@ -1,5 +1,7 @@
 //! `each`: a batch whose fresh items reach the body together.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Batch, Claim, Error, Outcome, deliver_each, idempotent};
 use sqlx::Transaction;
 use tokio::task::JoinSet;
@@ -68,7 +70,7 @@ async fn deliver_each_matches_the_attribute() {
 async fn an_item_without_a_key_fails_the_batch() {
     let world = World::new().await;
     let refused = import(&world.pool, ids(["a", "b", " ", "c"])).await.unwrap_err();
-    assert!(matches!(Error::find(&refused), Some(Error::MissingKey { index: Some(2), .. })), "{refused}");
+    assert_matches!(Error::find(&refused), Some(Error::MissingKey { index: Some(2), .. }), "{refused}");
     assert_eq!((world.effects().await, world.claims().await), (0, 0));
 }
 
@@ -157,7 +159,7 @@ async fn an_error_names_its_item_without_the_attribute_too() {
     let world = World::new().await;
     let messages = messages([claim("a"), claim("b").sender("")]);
     let error = deliver_each(&world.pool, messages, async |tx, _| record(tx, "m").await).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::MissingKey { index: Some(1), .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::MissingKey { index: Some(1), .. }), "{error}");
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! `fingerprint`: reusing a key for different content is an error.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use idempotent_runtime::{Claim, Error, KeyPart, Outcome, deliver, idempotent};
@@ -60,7 +61,7 @@ async fn a_struct_is_compared_as_json_and_a_mismatch_says_that_the_request_took_
 #[track_caller]
 fn assert_mismatch<T: std::fmt::Debug>(result: sqlx::Result<T>) {
     let error = result.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. }), "{error}");
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! `isolation`: the level at which a body runs. On SQLite, that is always serializable.
 
+use std::assert_matches;
+
 use idempotent_runtime::Isolation::{self, ReadCommitted, RepeatableRead, Serializable};
 use idempotent_runtime::{Claim, deliver_each, idempotent, join_each};
 use servers::FrozenClock;
@@ -147,6 +149,6 @@ async fn join_rejects_any_level_on_any_of_its_messages() {
     let mut tx = world.pool.begin().await.unwrap();
     for level in [ReadCommitted, RepeatableRead, Serializable] {
         let result = join_each(&mut tx, messages(&[None, Some(level), None]), async |_, _| Ok(())).await;
-        assert!(matches!(&result, Err(sqlx::Error::InvalidArgument(text)) if text.contains("isolation")), "{result:?}");
+        assert_matches!(&result, Err(sqlx::Error::InvalidArgument(text)) if text.contains("isolation"));
     }
 }

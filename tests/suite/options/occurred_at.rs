@@ -1,5 +1,6 @@
 //! `occurred_at`: a message that is older than the retention and has no claim may have been processed and purged.
 
+use std::assert_matches;
 use std::time::{Duration, SystemTime};
 
 use idempotent_runtime::{
@@ -32,7 +33,7 @@ async fn a_message_older_than_its_retention_is_refused() {
     let world = World::new().await;
     let now = SystemTime::now();
     let refused = dated(&world.pool, "old", now - 3 * HOUR).await.unwrap_err();
-    assert!(matches!(Error::find(&refused), Some(Error::Expired { .. })), "{refused}");
+    assert_matches!(Error::find(&refused), Some(Error::Expired { .. }), "{refused}");
     for (id, time) in [("recent", now - HOUR), ("from the future", now + 3 * HOUR)] {
         assert!(dated(&world.pool, id, time).await.unwrap().is_processed(), "{id}");
     }
@@ -48,7 +49,7 @@ async fn a_claim_counts_until_it_is_purged() {
     assert_eq!(deliver(2 * HOUR).await.unwrap(), Outcome::Duplicate);
     world.run("DELETE FROM processed_messages").await;
     let refused = deliver(2 * HOUR).await.unwrap_err();
-    assert!(matches!(Error::find(&refused), Some(Error::Expired { .. })), "{refused}");
+    assert_matches!(Error::find(&refused), Some(Error::Expired { .. }), "{refused}");
     assert_eq!(world.effects().await, 1);
 }
 
@@ -72,7 +73,7 @@ async fn an_old_item_refuses_its_batch() {
     let world = World::new().await;
     let now = SystemTime::now();
     let refused = all_dated(&world.pool, vec![(1, now), (2, now - 3 * HOUR), (3, now)]).await.unwrap_err();
-    assert!(matches!(Error::find(&refused), Some(Error::Expired { index: Some(1), .. })), "{refused}");
+    assert_matches!(Error::find(&refused), Some(Error::Expired { index: Some(1), .. }), "{refused}");
     assert_eq!((world.effects().await, world.claims().await), (0, 0));
     // Unless it was processed.
     all_dated(&world.pool, vec![(2, now)]).await.unwrap();
@@ -97,7 +98,7 @@ async fn every_kind_of_timestamp_means_the_same() {
         let claim = |age| Claim::new("tests", kind).unwrap().retention(2 * HOUR).occurred_at(&*time(seconds(age)));
         let deliver = async |age| deliver(&world.pool, &claim(age), async |tx| record(tx, "m").await).await;
         let refused = deliver(3 * HOUR).await.unwrap_err();
-        assert!(matches!(Error::find(&refused), Some(Error::Expired { .. })), "{kind}: {refused}");
+        assert_matches!(Error::find(&refused), Some(Error::Expired { .. }), "{kind}: {refused}");
         assert!(deliver(HOUR).await.unwrap().is_processed(), "{kind}");
     }
     // The extremes of the range.
@@ -153,7 +154,7 @@ async fn take_reading(tx: &mut Transaction<'_, Db>, sensor: &str, time: UnixSeco
 async fn a_handler_without_a_key_can_guard_its_sequence() {
     let world = World::new().await;
     let error = take_reading(&world.pool, "a", UnixSeconds(17_000_000_000)).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::FutureTimestamp { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::FutureTimestamp { .. }), "{error}");
     assert!(take_reading(&world.pool, "a", UnixSeconds(1_700_000_000)).await.unwrap().is_processed());
 }
 

@@ -1,5 +1,6 @@
 //! Untyped JSON, optional timestamps and jiff's types as message fields.
 
+use std::assert_matches;
 use std::time::SystemTime;
 
 use idempotent_runtime::{
@@ -15,7 +16,7 @@ use crate::suite::harness::{World, record};
 macro_rules! assert_dead_letter {
     ($result:expr, $variant:ident) => {
         let error = $result.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::$variant { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::$variant { .. }), "{error}");
         assert_eq!(Disposition::of(&error), Disposition::DeadLetter);
     };
 }

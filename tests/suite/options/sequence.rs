@@ -1,5 +1,6 @@
 //! `sequence`: a message runs only if its number is above the last one that was applied to its entity.
 
+use std::assert_matches;
 use std::collections::{HashMap, HashSet};
 
 use idempotent_runtime::{
@@ -170,7 +171,7 @@ async fn looking_up_a_position_with_a_missing_part_is_an_error() {
     let world = World::new().await;
     for (sender, entity) in [(Some(""), ""), (Some(" "), "a"), (None, "a")] {
         let error = position_of(&world.pool, "tests", sender, entity).await.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::MissingKey { .. }), "{error}");
     }
 }
 
@@ -186,7 +187,7 @@ async fn numbers_cover_the_whole_i64_range() {
     assert_eq!(consume(&world.pool, "t", 0, i64::MIN).await.unwrap(), Outcome::Stale);
     assert!(Claim::in_sequence("tests", "m", UnixMillis(1)).is_ok());
     let refused = Claim::in_sequence("tests", "m", u64::MAX).unwrap_err();
-    assert!(matches!(Error::find(&refused), Some(Error::NumberTooLarge { .. })), "{refused}");
+    assert_matches!(Error::find(&refused), Some(Error::NumberTooLarge { .. }), "{refused}");
 }
 
 #[tokio::test]
@@ -308,7 +309,7 @@ async fn one_overtaken_entity_does_not_make_a_rolled_back_batch_a_dead_letter() 
         deliver(&world.pool, &offset("b", 2), async |tx| record(tx, "b").await).await
     });
     let error = result.await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: false, .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: false, .. }), "{error}");
 }
 
 #[tokio::test]

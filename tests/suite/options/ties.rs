@@ -1,5 +1,7 @@
 //! `ties`: whether a message runs if its number equals its entity's position.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Claim, Error, JsonExt as _, Outcome, Ties, UnixSeconds, deliver, deliver_each, idempotent};
 use sqlx::Transaction;
 
@@ -102,7 +104,7 @@ async fn ties_run_for_new_keys_only() {
     }
     let keyless = Claim::in_sequence("tests", "order", 5).unwrap().ties(Ties::Run);
     let error = deliver(&world.pool, &keyless, async |tx| record(tx, "m").await).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::MissingKey { .. }), "{error}");
 }
 
 fn without_ties() -> Claim {
@@ -150,7 +152,7 @@ async fn a_time_in_too_fine_a_unit_does_not_make_later_events_stale() {
         let name = format!("{path:?}");
         let at = |time| claim(&name).sequence(&name, UnixSeconds(time)).ties(Ties::Skip);
         let refused = Box::pin(path.deliver_all(&world.pool, &[at(1_790_000_000_000)])).await.unwrap_err();
-        assert!(matches!(Error::find(&refused), Some(Error::InvalidNumber { .. })), "{refused}");
+        assert_matches!(Error::find(&refused), Some(Error::InvalidNumber { .. }), "{refused}");
         assert_eq!(path.deliver(&world, &at(1_790_000_001)).await, "processed");
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! The manual's tests run each kind of edit with real programs.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Claim, Error, Outcome, idempotent, migrate, testing};
 use servers::log;
 use sqlx::Transaction;
@@ -26,7 +28,7 @@ async fn earlier_key(world: &World, revision: i64) {
 #[track_caller]
 fn assert_is_refused(migrated: sqlx::Result<()>) {
     let error = migrated.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::NotMigrated { .. }), "{error}");
     let text = format!("{error:?}");
     assert!(text.contains("in `key`") && text.contains("`revision = 3` in the attribute of `tests.revised`"), "{text}");
 }

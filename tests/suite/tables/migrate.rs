@@ -1,5 +1,7 @@
 //! `migrate` at startup.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Error, Outcome, idempotent, is_transient, migrate};
 use servers::log;
 use sqlx::Transaction;
@@ -42,7 +44,7 @@ async fn a_foreign_table_is_rejected_until_it_is_renamed() {
     world.run("CREATE TABLE processed_messages (id bigint PRIMARY KEY, expires_at bigint)").await;
     world.run("INSERT INTO processed_messages VALUES (1, 2)").await;
     let error = migrate(&world.pool).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::NotMigrated { .. }), "{error}");
     assert_eq!(world.number("SELECT expires_at FROM processed_messages WHERE id = 1").await, 2);
 
     world.run("ALTER TABLE processed_messages RENAME TO theirs").await;
@@ -58,7 +60,7 @@ async fn a_copy_without_its_primary_key_is_rejected() {
     world.run("DROP TABLE processed_messages; ALTER TABLE copy RENAME TO processed_messages").await;
     let error = migrate(&world.pool).await.unwrap_err();
     assert!(error.to_string().contains("no primary key"), "{error}");
-    assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::NotMigrated { .. }), "{error}");
 }
 
 #[tokio::test]

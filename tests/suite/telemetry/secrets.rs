@@ -1,5 +1,6 @@
 //! Replay values and fingerprinted content never appear in a log or an error.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Write as _};
 use std::sync::Arc;
@@ -82,11 +83,11 @@ async fn change_type<T: Serialize + DeserializeOwned + Debug>(pool: &Pool<Db>, k
     replay(pool, &claim, async |_| Ok::<_, sqlx::Error>(stored)).await.unwrap();
 
     let never_runs = || Err::<T, _>(sqlx::Error::RowNotFound);
-    assert!(matches!(replay(pool, &claim, async |_| never_runs()).await, Ok(Outcome::Duplicate)));
+    assert_matches!(replay(pool, &claim, async |_| never_runs()).await, Ok(Outcome::Duplicate));
     let results = replay_batch(pool, [Ok(claim.clone())], async |_, _| never_runs()).await.unwrap();
-    assert!(matches!(results[..], [Ok(Outcome::Duplicate)]));
+    assert_matches!(results[..], [Ok(Outcome::Duplicate)]);
     let mut tx = pool.begin().await.unwrap();
-    assert!(matches!(join_replay(&mut tx, &claim, async |_| never_runs()).await, Ok(Outcome::Duplicate)));
+    assert_matches!(join_replay(&mut tx, &claim, async |_| never_runs()).await, Ok(Outcome::Duplicate));
     tx.commit().await.unwrap();
 }
 
@@ -182,5 +183,5 @@ async fn an_unstorable_value_is_described_without_its_content() {
         assert_eq!(Disposition::of(&error), Disposition::Retry);
     }
     let error = error_for(&world.pool, TOKEN.repeat(100_000)).await;
-    assert!(matches!(Error::find(&error), Some(Error::ValueTooLarge { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::ValueTooLarge { .. }), "{error}");
 }

@@ -1,5 +1,6 @@
 //! The text of `testing::stored`, which users keep in snapshots, and the edits that it catches.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use idempotent_runtime::{
@@ -109,7 +110,7 @@ async fn a_missing_table_is_reported() {
         let world = World::new().await;
         world.run(&format!("DROP TABLE {table}")).await;
         let error = testing::stored(&world.pool).await.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::NotMigrated { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::NotMigrated { .. }), "{error}");
     }
 }
 
@@ -163,6 +164,6 @@ async fn edits_that_the_catalog_misses_change_the_text() {
         assert_eq!(lines_of(&catalog, edit), lines_of(&catalog, "as_deployed"));
         let (deployed, edited) = (deployed.join(" "), lines_of(&stored, edit).join(" "));
         let changed: Vec<_> = deployed.split(' ').zip(edited.split(' ')).filter(|(old, new)| old != new).collect();
-        assert!(matches!(changed[..], [(field, _)] if field.starts_with(changed_field)), "{edit}: {changed:?}");
+        assert_matches!(changed[..], [(field, _)] if field.starts_with(changed_field), "{edit}: {changed:?}");
     }
 }

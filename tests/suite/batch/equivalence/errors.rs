@@ -1,5 +1,7 @@
 //! A message gets only the error that it would get alone.
 
+use std::assert_matches;
+
 use super::comparison::{Comparison, DATABASE, ForeignKey};
 use super::script::Step::{Catch, Fail, Join, Nested, OnFirstRun, OnLaterRuns, Reject, Sql, TakeItem, Write};
 use super::script::{INSERT_ORPHAN, Message, RESTOCK, VIOLATE_UNIQUE};
@@ -80,7 +82,7 @@ async fn dead_letter_never_follows_an_unfinished_offset() {
                 Message::good("other").offset(1, 1),
             ];
             let labels = comparison.check(&messages).await;
-            assert!(matches!(labels[..2], ["processed", "dead letter"] | ["retry", "held back"]), "{labels:?}");
+            assert_matches!(labels[..2], ["processed", "dead letter"] | ["retry", "held back"], "{labels:?}");
         }
     }
 }

@@ -1,5 +1,7 @@
 //! A name, a field or a value that fits no delivery is an error.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Claim, Error, KeyPart, idempotent};
 use serde_json::json;
 use sqlx::Transaction;
@@ -47,7 +49,7 @@ fn a_shared_name_is_refused_whatever_the_fields() {
     // `guarantees/consumers.rs` has the two handlers.
     for fields in [&[][..], &[("id", &1 as _)]] {
         let error = Claim::of("tests.shared", fields).unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::ConsumerCollision { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::ConsumerCollision { .. }), "{error}");
     }
 }
 
@@ -77,7 +79,7 @@ fn a_blank_key_or_sender_is_a_missing_key() {
     for blank in blanks {
         for (name, other) in [("id", "shop"), ("shop", "id")] {
             let error = Claim::of("tests.of_uncalled", &[(name, blank), (other, &1)]).unwrap_err();
-            assert!(matches!(Error::find(&error), Some(Error::MissingKey { part, .. }) if part == name), "{error}");
+            assert_matches!(Error::find(&error), Some(Error::MissingKey { part, .. }) if part == name, "{error}");
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Without the tables of its schema, `purge_in` fails and deletes nothing.
 
+use std::assert_matches;
+
 use idempotent_runtime::{migrate_in, purge_in};
 use sqlx::PgPool;
 use sqlx::postgres::PgConnectOptions;
@@ -39,7 +41,7 @@ async fn a_name_that_migrate_in_refuses_gets_the_same_error() {
     let world = world().await;
     for schema in ["", &"\u{e9}".repeat(32), "tenant\0", "$user", "pg_temp"] {
         let error = purge_in(&world.pool, schema).await.expect_err(schema);
-        assert!(matches!(error, sqlx::Error::InvalidArgument(_)), "{error}");
+        assert_matches!(error, sqlx::Error::InvalidArgument(_));
         assert_eq!(error.to_string(), migrate_in(&world.pool, schema).await.unwrap_err().to_string());
     }
 }

@@ -1,5 +1,7 @@
 //! `consecutive_from`: every number of an entity takes effect once and in order, whatever the order of arrival.
 
+use std::assert_matches;
+
 use idempotent_runtime::{
     Claim, Disposition, Error, Outcome, Ties, UnixSeconds, catalog, deliver, idempotent, position_of,
 };
@@ -213,12 +215,13 @@ async fn with_each_an_error_fails_the_whole_call_and_names_its_item() {
     let world = World::new().await;
     let book = async |pairs| book_each(&world.pool, 7, entries(pairs)).await;
     let gap = book(&[('a', 1), ('a', 1), ('c', 3)][..]).await.unwrap_err();
-    assert!(
-        matches!(Error::find(&gap), Some(Error::SequenceGap { expected: 2, number: 3, index: Some(2), .. })),
+    assert_matches!(
+        Error::find(&gap),
+        Some(Error::SequenceGap { expected: 2, number: 3, index: Some(2), .. }),
         "{gap}"
     );
     let below = book(&[('a', 1), ('z', 0)]).await.unwrap_err();
-    assert!(matches!(Error::find(&below), Some(Error::BelowFirstNumber { index: Some(1), .. })), "{below}");
+    assert_matches!(Error::find(&below), Some(Error::BelowFirstNumber { index: Some(1), .. }), "{below}");
     assert_eq!((world.effects().await, world.claims().await), (0, 0));
 
     let batch = book(&[('a', 1), ('a', 2), ('b', 2), ('b', 3)]).await.unwrap();
@@ -241,7 +244,7 @@ async fn a_reused_key_is_a_dead_letter_that_blocks_its_entity() {
     let entry = |key, version: i64| claim(key).sequence(7, version).consecutive_from(1).fingerprint(version);
     submit(&world, entry("a", 1)).await.unwrap();
     let error = submit(&world, entry("a", 2)).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. }), "{error}");
     assert_eq!(describe(submit(&world, entry("c", 3)).await), "needs 2");
 }
 
@@ -270,7 +273,7 @@ async fn what_the_macro_rejects_is_an_error_without_it() {
         claim("m").sequence(7, 1).consecutive_from(1).ties(Ties::Run),
     ] {
         let error = submit(&world, invalid).await.unwrap_err();
-        assert!(matches!(&error, sqlx::Error::InvalidArgument(text) if text.contains("consecutive_from")), "{error}");
+        assert_matches!(&error, sqlx::Error::InvalidArgument(text) if text.contains("consecutive_from"));
     }
     assert_eq!((world.effects().await, world.claims().await), (0, 0));
 }

@@ -1,5 +1,7 @@
 //! `join` with an empty body records a message that was processed some other way.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Error, Outcome, deliver};
 
 use crate::suite::harness::{World, claim, claim_in, record};
@@ -45,7 +47,7 @@ async fn a_missing_table_is_an_error() {
     world.run("DROP TABLE processed_messages").await;
     let mut tx = world.pool.begin().await.unwrap();
     let refused = claim_in(&mut tx, &claim("m")).await.unwrap_err();
-    assert!(matches!(Error::find(&refused), Some(Error::NotMigrated { .. })), "{refused}");
+    assert_matches!(Error::find(&refused), Some(Error::NotMigrated { .. }), "{refused}");
 }
 
 #[tokio::test]
@@ -59,5 +61,5 @@ async fn later_deliveries_must_match_its_fingerprint() {
         async |content| deliver(&world.pool, &claim("m").fingerprint(content), async |tx| record(tx, "m").await).await;
     assert_eq!(send(1).await.unwrap(), Outcome::Duplicate);
     let error = send(2).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. }), "{error}");
 }

@@ -1,5 +1,6 @@
 //! What a handler commits, after a delivery that joined its transaction ran, was skipped, failed or was cancelled.
 
+use std::assert_matches;
 use std::future::pending;
 use std::time::Duration;
 
@@ -173,7 +174,7 @@ async fn it_never_commits_an_inner_claim_without_its_work_wherever_that_delivery
             });
             let result = outer.await;
             let stored = (world.effects().await, world.claims().await - i64::from(result.is_ok()));
-            assert!(matches!(stored, (1, 1) | (2, 2)), "{keys:?}, {polls} polls: {stored:?} after {result:?}");
+            assert_matches!(stored, (1, 1) | (2, 2), "{keys:?}, {polls} polls: {stored:?} after {result:?}");
 
             world.run("DELETE FROM effects WHERE id <> 'old'").await;
             world.run("DELETE FROM processed_messages WHERE processed_messages.key <> 'old'").await;

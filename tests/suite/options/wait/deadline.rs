@@ -1,5 +1,6 @@
 //! `wait`: the moment at which a delivery gives up. The tests move the clock there themselves.
 
+use std::assert_matches;
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -68,7 +69,7 @@ fn mixed_waits() -> Vec<(Claim, ())> {
 #[track_caller]
 fn assert_is_in_progress<T: Debug>(result: sqlx::Result<T>) {
     let error = result.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::InProgress { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::InProgress { .. }), "{error}");
 }
 
 /// Counts the attempts of a call. The first takes no time, and the second comes exactly `millis` later.
@@ -191,7 +192,7 @@ async fn only_deliveries_of_one_message_or_entity_share_a_queue() {
         assert_is_in_progress(delivery(["a", "a", "a"]).await);
         for other in [["b", "a", "a"], ["a", "b", "a"], ["a", "a", "b"]] {
             let result = delivery(other).await;
-            assert!(matches!(result, Err(sqlx::Error::PoolTimedOut)), "{other:?}: {result:?}");
+            assert_matches!(result, Err(sqlx::Error::PoolTimedOut), "{other:?}: {result:?}");
         }
     }
 }

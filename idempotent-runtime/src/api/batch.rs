@@ -49,7 +49,8 @@ use crate::outcome::Outcome;
 ///
 /// A message's own error is an `Err` from `claims`, or an error that [`deliver`](crate::deliver)
 /// would return. With a [`sequence`](Claim::sequence), the later messages of its entity do not run, and get
-/// [`PredecessorFailed`](crate::Error::PredecessorFailed), whose reference lists the exceptions.
+/// [`PredecessorFailed`](crate::Error::PredecessorFailed), whose reference lists the exceptions. If a handler ends the
+/// transaction, [other messages can fail with it](crate::LossCause#in-a-batch).
 ///
 /// # Panics
 ///

@@ -13,7 +13,7 @@ use crate::store::interface::Server;
 /// By the address of the connect options, which all clones of a pool share.
 ///
 /// `Pool::set_connect_options` therefore starts the pool's state afresh. That is harmless: the server is asked for its
-/// kind again, and no result depends on the queues or on what batches have learned.
+/// kind again, and no result depends on the queues or, unless a handler ends its transaction, on what batches have learned.
 static POOLS: Mutex<BTreeMap<usize, PoolState>> = Mutex::new(BTreeMap::new());
 
 pub(super) struct PoolState {

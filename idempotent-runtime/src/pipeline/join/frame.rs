@@ -24,7 +24,8 @@ pub(crate) struct Frame {
     pub(super) joins: AtomicUsize,
     /// The highest number that an unfinished one of those has. See [`OpenJoin`](super::open_join::OpenJoin).
     pub(super) last_number: AtomicUsize,
-    /// Who ends the transaction. Only the outermost frame knows this, and holds the two flags that follow.
+    /// Who ends the transaction: `Handler` means that the library began it. Only the outermost frame knows this,
+    /// and holds the two flags that follow.
     pub(crate) owner: Owner,
     /// Whether a joined handler has outlived the transaction. The handlers around it may not pass its error on.
     pub(crate) is_outlived: AtomicBool,

@@ -52,6 +52,7 @@ pub(crate) async fn claim_in_savepoint<DB: Store>(
         return Err(sqlx::Error::InvalidArgument(problem.to_owned()));
     }
 
+    // Inside another handler, the outermost frame's owner counts instead of this one.
     let frame = Frame::new(connection, Owner::Application);
     let join = OpenJoin::new(&frame, delivery.consumer(), delivery.token);
     delivery.frame = Some(frame);
@@ -154,7 +155,8 @@ async fn release_or_roll_back<DB: Store>(
     verdict: Verdict,
 ) -> sqlx::Result<()> {
     let consumer = delivery.consumer();
-    let mut result = Ok(());
+    // `None` means that the handler failed, so no release was tried.
+    let mut release_error = None;
     if verdict == Verdict::Commit {
         let had_level = on_drop.has_level();
         let Err(error) = release::<DB>(connection, delivery, savepoint, join, on_drop).await else {
@@ -168,19 +170,20 @@ async fn release_or_roll_back<DB: Store>(
         if has_committed_level && has_ended_transaction::<DB>(&error) {
             return Err(transaction_lost::<DB>(delivery, join, &error));
         }
-        result = Err(map_aborted::<DB>(error, consumer));
+        release_error = Some(map_aborted::<DB>(error, consumer));
     }
 
     // Discarding the connection can change this.
     let is_in_transaction = connection.is_in_transaction();
     let Err(error) = roll_back::<DB>(connection, savepoint, join, on_drop).await else {
         join.settle();
-        return result;
+        return release_error.map_or(Ok(()), Err);
     };
-    // Unless it found the transaction lost, the request may have failed after its `RELEASE`.
-    let may_have_released = result.as_ref().is_err_and(|error| Error::find(error).is_none());
+    // `release` may have failed after its `RELEASE` had run, unless it reported a lost transaction.
+    let may_have_released = release_error.as_ref().is_some_and(|error| Error::find(error).is_none());
     let expects_savepoint = !may_have_released && nested_levels::<DB>(connection) >= *callers_levels;
-    let is_outlived = has_outlived::<DB>(delivery, is_in_transaction, expects_savepoint, &error, result.as_ref().err());
+    let is_outlived =
+        has_outlived::<DB>(delivery, is_in_transaction, expects_savepoint, &error, release_error.as_ref());
     if !is_outlived && !DB::is_sentinel_missing(&error) {
         return Err(transaction_lost::<DB>(delivery, join, &error));
     }
@@ -198,7 +201,7 @@ async fn release_or_roll_back<DB: Store>(
     join.outermost.is_outlived.fetch_or(is_outlived, Ordering::Relaxed);
     reject_committed(consumer, was_committed, is_outlived)?;
     // The library cannot inspect a handler's error, so where a deadlock would explain it, that is assumed.
-    let is_deadlock = DB::DEADLOCK_ENDS_TRANSACTION && result.err().is_none_or(|error| is_transient(&error));
+    let is_deadlock = DB::DEADLOCK_ENDS_TRANSACTION && release_error.is_none_or(|error| is_transient(&error));
     if is_deadlock {
         return Err(contended::<DB>(LossCause::Contention.error(consumer)));
     }

@@ -19,7 +19,8 @@
 //! - PostgreSQL usually checks only after the last message, so the fourth and fifth run too, and autocommit. Nothing shows
 //!   where the `ROLLBACK` was, so all five are exposed, and get `BatchInterrupted`.
 //! - On MySQL and MariaDB, autocommit is off, so nothing commits. It looks like a lost deadlock, and the ending is `Conflict`.
-//!   The group is repeated until its messages run alone, when the third gets a `TransactionLost` that is retried.
+//!   After at most `MAX_CONFLICTS` shared passes, each message runs alone. The third then gets a `TransactionLost`, which its
+//!   caller should redeliver.
 
 use sqlx::error::ErrorKind;
 
@@ -35,7 +36,7 @@ use crate::store::errors::ErrorClass;
 pub(crate) enum GroupEnding {
     /// It left nothing behind.
     RolledBack,
-    /// It left nothing behind, and other transactions were the cause.
+    /// It left nothing behind, and counts as contention, although a slow handler or a `ROLLBACK` can look the same.
     Conflict,
     /// A statement failed amid contention. On PostgreSQL, nothing more shows of a deadlock with another batch.
     PossibleDeadlock,
@@ -92,7 +93,7 @@ fn decide(group: &FailedGroup) -> GroupEnding {
         _ => {}
     }
     let has_ended_early = group.sentinel_failure == Some(SentinelFailure::Ended);
-    // For a lone message, the library's error means that the handler did not stop at its own.
+    // A lone handler's `Err` would have been kept, so an error of the library means that the handler went on.
     let ignored_the_end = group.is_alone && group.library_failure.is_some();
     let may_have_written = has_ended_early && (!group.is_autocommit_off || ignored_the_end);
     let was_aborted_alone = group.is_alone && group.sentinel_failure == Some(SentinelFailure::Aborted);

@@ -291,6 +291,7 @@ impl GroupRun {
         let Some(Boundaries { after_all, .. }) = &self.boundaries else { return Ok(()) };
         let reply = fetch_last_value::<DB>(connection, &format!("{after_all}; SELECT {MARKER}")).await;
         if reply.as_ref().is_err_and(|error| DB::classify(error) == ErrorClass::Refused) {
+            // The check cannot say which message failed it, so this consumer's later groups check after each.
             self.contention.check_after_each();
         }
         expect_reply(&reply?, MARKER)

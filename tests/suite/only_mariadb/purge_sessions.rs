@@ -34,10 +34,10 @@ async fn claims_are_extended_under_other_settings() {
     }
 }
 
-/// An import without a strict `sql_mode` can leave such a date.
+/// An import without a strict `sql_mode` can leave such a date. A raised handler keeps that claim, which may be young.
 #[tokio::test]
 async fn a_zero_date_does_not_stop_the_purge() {
-    for consumer in ["tests.other", RAISED] {
+    for (consumer, deleted) in [("tests.other", 51_u64), (RAISED, 50)] {
         let world = World::new().await;
         had_retention(&world, 7).await;
         store_backlog(&world, 1).await;
@@ -47,6 +47,10 @@ async fn a_zero_date_does_not_stop_the_purge() {
             VALUES ('{consumer}', '', 'imported', '0000-00-00', '2001-01-01', 0)"
         );
         world.run(&insert).await;
-        assert_eq!((purge(&world.pool).await.expect(consumer), world.claims().await), (51, 50), "{consumer}");
+        assert_eq!(
+            (purge(&world.pool).await.expect(consumer), world.claims().await),
+            (deleted, 101 - deleted.cast_signed()),
+            "{consumer}"
+        );
     }
 }

@@ -88,10 +88,15 @@ async fn select(tx: &mut SqliteTransaction<'_>, text: &str) -> sqlx::Result<Stri
     sqlx::query_scalar("SELECT ?").bind(text).fetch_one(&mut **tx).await
 }
 
+/// An `Rc` is not `Sync`, so a template takes its contents.
+fn claim_of_shared(name: &std::rc::Rc<str>) -> sqlx::Result<Claim> {
+    Claim::new("spawned", idempotent_runtime::Template::new("note-{name}", &[&name.as_ref()])?)
+}
+
 async fn without_the_attribute(pool: &SqlitePool, events: &[Event], note: &str) -> sqlx::Result<()> {
     use idempotent_runtime::{Template, deliver, deliver_batch, join, join_each, join_replay, replay, replay_batch};
 
-    let claim = Claim::new("spawned", note)?;
+    let claim = claim_of_shared(&note.into())?;
     deliver(pool, &claim, async |tx| select(tx, note).await).await?;
     deliver(pool, &Claim::new("spawned", Template::new("note-{note}", &[&note])?)?, async |tx| select(tx, note).await)
         .await?;

@@ -16,6 +16,7 @@ mod shared_key;
 mod shared_name;
 mod split;
 
+use std::assert_matches;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use idempotent_runtime::{
@@ -99,7 +100,7 @@ pub(crate) fn days_ago(days: u64) -> UnixSeconds {
 #[track_caller]
 fn assert_expired<T: std::fmt::Debug>(result: sqlx::Result<T>) {
     let error = result.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::Expired { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::Expired { .. }), "{error}");
     assert!(error.to_string().contains("Do not raise `retention`"), "{error}");
 }
 
@@ -191,7 +192,7 @@ async fn a_renamed_function_and_a_converted_field_find_their_claims() {
     assert_eq!(deliver(b"evt_1").await.unwrap(), Outcome::Duplicate);
     assert_eq!(deliver(b"evt_2").await.unwrap(), PROCESSED);
     let error = deliver(b"\xff").await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::MissingKey { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::MissingKey { .. }), "{error}");
     assert_eq!(db.count("payments").await, 1);
 
     run(&db.app, claim("unconverted", b"evt_1")).await.unwrap();
@@ -227,13 +228,13 @@ async fn a_prefix_keeps_a_fingerprint_of_another_type_from_rejecting_retries() {
 
     let body = json!({"cents": 500});
     let error = old_instance(claim("api.pay", "old").fingerprint(&body)).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. }), "{error}");
     assert_eq!(pay(&db.app, "old", &body).await.unwrap(), Outcome::Replayed(-1));
 
     assert_eq!(pay(&db.app, "new", &body).await.unwrap(), Outcome::Processed(1));
     assert_eq!(old_instance(claim("api.pay", "new").fingerprint(BODY)).await.unwrap(), Outcome::Replayed(1));
     let error = pay(&db.app, "new", &json!({"cents": 900})).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. }), "{error}");
 }
 
 #[tokio::test]
@@ -257,7 +258,7 @@ async fn a_prefix_keeps_a_replaced_parameter_from_rejecting_retries() {
     // Each of the other handlers stands for the next version of the first.
     db.execute("UPDATE processed_messages SET consumer = 'tests-docs.by_amount'").await;
     let error = by_amount(&db.app, "k", 500).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. }), "{error}");
 
     db.execute("UPDATE processed_messages SET consumer = 'tests-docs.by_prefixed_amount'").await;
     assert_eq!(by_prefixed_amount(&db.app, "k", 500).await.unwrap(), Outcome::Duplicate);

@@ -1,5 +1,7 @@
 //! Adding a second tenant keeps the first one's responses and fingerprints, which the model does not have.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Claim, Database, Error, Outcome, Template, Ties, migrate, testing};
 use sqlx::{Executor, Pool};
 
@@ -37,7 +39,7 @@ where
     assert_runs_once(&pool, event(4).sender("acme"), 104).await;
 
     let error = run(&pool, event(3).sender("acme").fingerprint("other content")).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. }), "{error}");
 
     let stored = testing::stored(&pool).await.unwrap();
     assert!(stored.contains("claim consumer=other key=evt_1\n"), "{stored}");

@@ -2,6 +2,8 @@
 //!
 //! The old handler keeps the events of orders, and those of refunds move to a new one.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Claim, Database, Error, Outcome, Ties, migrate};
 use sqlx::{Executor, Pool};
 
@@ -54,7 +56,7 @@ where
         assert_runs_once(&pool, event(consumer, entity, 4), response + 4).await;
 
         let error = run(&pool, event(consumer, entity, 3).fingerprint("other content")).await.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. }), "{error}");
     }
     assert_runs_once(&pool, event(NEW, "refund-8", 1), 301).await;
 }

@@ -1,5 +1,7 @@
 //! The runbook's recipe for erasing a customer's data.
 
+use std::assert_matches;
+
 use idempotent_runtime::{Claim, KeyPart};
 
 use crate::harness::fixture::recipe;
@@ -64,7 +66,7 @@ macro_rules! on_database {
                     let changed = changed.sequence("order", 2).ties(Ties::Skip);
                     assert_eq!(respond(both.clone()).await.unwrap(), Outcome::Replayed(1), "{customer}");
                     let error = respond(changed.clone()).await.unwrap_err();
-                    assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+                    assert_matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. }), "{error}");
 
                     if customer == "Zoë" {
                         pool.execute(AssertSqlSafe(by_statement.as_str())).await.unwrap();
@@ -76,7 +78,7 @@ macro_rules! on_database {
                     for retry in retries {
                         assert_eq!(respond(retry.clone()).await.unwrap(), Outcome::Duplicate, "{customer}");
                         let batch = replay_batch(pool, [Ok(retry)], async |_, _| Ok::<_, sqlx::Error>(1)).await;
-                        assert!(matches!(batch.unwrap()[..], [Outcome::Duplicate]), "{customer}");
+                        assert_matches!(batch.unwrap()[..], [Outcome::Duplicate], "{customer}");
                     }
                 }
 

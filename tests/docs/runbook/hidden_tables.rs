@@ -1,5 +1,6 @@
 //! The repair for a service that has used two sets of tables, one of which another service uses too.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use idempotent_runtime::{Claim, Error, Outcome, Ties, deliver, migrate, migrate_in, position_of, purge, replay};
@@ -60,7 +61,7 @@ async fn use_both_sets(old: &PgPool, new: &PgPool) {
         }
     }
     let error = book(new, "old", 3).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::SequenceGap { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::SequenceGap { .. }), "{error}");
 }
 
 async fn repair(old_path: &str, new_path: &str, kept_payment: i64) {
@@ -97,7 +98,7 @@ async fn repair(old_path: &str, new_path: &str, kept_payment: i64) {
     for (key, id) in [("twice", kept_payment), ("old", 2), ("new", 4)] {
         assert_eq!(pay(&service, payment(key)).await.unwrap(), Outcome::Replayed(id));
         let error = pay(&service, payment(key).fingerprint("other content")).await.unwrap_err();
-        assert!(matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. })), "{error}");
+        assert_matches!(Error::find(&error), Some(Error::FingerprintMismatch { .. }), "{error}");
     }
     for ledger in ["old", "new", "behind", "ahead"] {
         assert_eq!(book(&service, ledger, 2).await.unwrap(), Outcome::Stale, "{ledger}");

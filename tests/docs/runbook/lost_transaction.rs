@@ -3,6 +3,8 @@
 //! Message 4 has run, message 5 is the dead letter, and message 6 may have arrived since. The steps must end with the
 //! effects that the three would have had without the fault. Of two messages with one key, either may have its effect.
 
+use std::assert_matches;
+
 use futures_util::FutureExt as _;
 use idempotent_runtime::{
     Claim, Database, Disposition, Error, Ties, deliver, deliver_batch, join, migrate, per_message, position_of, purge,
@@ -403,7 +405,7 @@ where
         let case = format!("{} {:?}", DB::NAME, self.case);
         self.send(&[4], true).await.expect(&case);
         let error = self.send(self.case.arrivals, true).await.expect_err(&case);
-        assert!(matches!(Error::find(&error), Some(Error::TransactionLost { .. })), "{case}: {error}");
+        assert_matches!(Error::find(&error), Some(Error::TransactionLost { .. }), "{case}: {error}");
         assert_eq!(Disposition::of(&error), Disposition::DeadLetter, "{case}: {error}");
         if self.case.is_purged {
             self.execute("UPDATE processed_messages SET expires_at = '2020-01-01'").await;

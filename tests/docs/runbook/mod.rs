@@ -21,6 +21,7 @@ mod tenant_in_both_sets;
 mod under_traffic;
 mod wrong_unit;
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
@@ -219,7 +220,7 @@ async fn raising_the_retention_runs_an_expired_message_a_second_time() {
 
     let redelivery = claim.occurred_at(created);
     let error = pay(redelivery.clone()).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::Expired { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::Expired { .. }), "{error}");
     assert_eq!(db.count("payments").await, 1);
 
     assert_eq!(pay(redelivery.retention(30 * DAY)).await.unwrap(), Outcome::Processed(()));

@@ -1,5 +1,6 @@
 //! The steps for rebuilding a projection.
 
+use std::assert_matches;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -35,7 +36,7 @@ async fn a_rebuild_with_a_raised_retention_runs_old_events_and_rejects_a_future_
     };
     assert_eq!(run(&db.app, event("old", days_ago(365))).await.unwrap(), PROCESSED);
     let error = run(&db.app, event("future", UnixSeconds(days_ago(100).0 * 10))).await.unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::FutureTimestamp { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::FutureTimestamp { .. }), "{error}");
     assert_eq!(run(&db.app, event("later", days_ago(1))).await.unwrap(), PROCESSED);
 }
 

@@ -1,5 +1,6 @@
 //! The steps for a rerun, with every kind of claim and of call. The model has only single and joined calls.
 
+use std::assert_matches;
 use std::time::{Duration, SystemTime};
 
 use idempotent_runtime::{
@@ -144,7 +145,7 @@ where
         assert_eq!(self.send(&[1]).await, [1], "{case}");
         self.rerun(1, 1).await;
         let failed = deliver(self.pool, &self.claim(1), async |_| Err::<(), _>(sqlx::Error::RowNotFound)).await;
-        assert!(matches!(failed, Err(sqlx::Error::RowNotFound)), "{case}");
+        assert_matches!(failed, Err(sqlx::Error::RowNotFound), "{case}");
         assert_eq!(self.send(&[1, 2, 3]).await, [1, 2, 3], "{case}");
 
         // Its latest message.
@@ -222,6 +223,6 @@ where
     )
     .await
     .unwrap_err();
-    assert!(matches!(Error::find(&error), Some(Error::Expired { .. })), "{error}");
+    assert_matches!(Error::find(&error), Some(Error::Expired { .. }), "{error}");
     assert_eq!(send(&claim).await.unwrap(), Outcome::Processed(()));
 }

@@ -39,6 +39,6 @@ async fn main() -> anyhow::Result<()> {
     let pool = open_database(handler::SCHEMA).await?;
     PostgresStorage::setup(&pool).await?;
 
-    with_database_timeout(queue::enqueue_invoices(&pool, &month, policy.max_attempts())).await?;
+    with_database_timeout(queue::enqueue_invoices(&pool, &month)).await?;
     run_until_shutdown(async |shutdown| Worker { pool, policy, shutdown }.run().await).await
 }

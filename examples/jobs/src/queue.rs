@@ -10,12 +10,16 @@ use crate::handler::Invoice;
 
 pub(crate) const QUEUE: &str = "invoices";
 
+/// The worker applies the real limit. apalis would also count an attempt that an outage has interrupted, and if that was the
+/// last, never run the job again.
+const NO_LIMIT: usize = i32::MAX as usize;
+
 /// Queues one job for each customer.
-pub(crate) async fn enqueue_invoices(pool: &PgPool, month: &str, max_attempts: u32) -> anyhow::Result<()> {
+pub(crate) async fn enqueue_invoices(pool: &PgPool, month: &str) -> anyhow::Result<()> {
     let mut jobs = Vec::new();
     for customer in sqlx::query_scalar("SELECT id FROM customers").fetch_all(pool).await? {
         let payload = serde_json::to_vec(&Invoice { month: month.to_owned(), customer })?;
-        jobs.push(TaskBuilder::new(payload).max_attempts(max_attempts.try_into()?).build());
+        jobs.push(TaskBuilder::new(payload).max_attempts(NO_LIMIT).build());
     }
     push_tasks(&mut *pool.acquire().await?, QUEUE, jobs).await?;
     Ok(())

@@ -100,6 +100,26 @@ async fn an_outage_causes_no_dead_letters_and_shutdown_finishes_running_jobs() {
 }
 
 #[tokio::test]
+async fn a_last_attempt_that_a_shutdown_interrupts_in_an_outage_is_repeated() {
+    let database = PostgresFixture::start().await;
+    let mut worker = start_worker(&database, "1").await;
+    database.wait_for(DONE, 100).await;
+    worker.terminate().await;
+
+    // The next start's jobs are new again, and time out, while the queue can still record that.
+    database.execute("DELETE FROM invoices; DELETE FROM processed_messages").await;
+    let lock = database.block_writes("invoices").await;
+    let mut worker = worker.env("TIMEOUT_MS", "2000");
+    worker.start_until("the database is unavailable").await;
+    worker.terminate().await;
+    drop(lock);
+
+    worker.start_until(READY).await;
+    database.wait_for(DONE, 300).await;
+    assert_eq!(counts(&database, &worker).await, "300 messages, 0 failing, 0 kills, 100 effects");
+}
+
+#[tokio::test]
 async fn shutdown_finishes_the_running_jobs_when_every_slot_is_in_use() {
     let database = PostgresFixture::start().await;
     let mut worker = start_worker(&database, "25").await;

@@ -5,6 +5,7 @@
 
 #[expect(dead_code, reason = "shared with the main benchmark")]
 mod engine;
+#[expect(clippy::cast_precision_loss, reason = "counts of rounds become divisors")]
 mod estimate;
 
 use std::time::{Duration, Instant};

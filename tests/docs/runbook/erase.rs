@@ -1,7 +1,5 @@
 //! The runbook's recipe for erasing a customer's data.
 
-use std::assert_matches;
-
 use idempotent_runtime::{Claim, KeyPart};
 
 use crate::harness::fixture::recipe;
@@ -25,6 +23,8 @@ fn customers() -> Vec<String> {
 macro_rules! on_database {
     ($name:ident, $db:ident, $parameter:literal, $consumer:literal) => {
         pub(super) mod $name {
+            use std::assert_matches;
+
             use idempotent_runtime::{Claim, Error, KeyPart, Outcome, Template, Ties, deliver, replay, replay_batch};
             use sqlx::{AssertSqlSafe, Executor as _};
 

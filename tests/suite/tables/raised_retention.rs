@@ -20,10 +20,17 @@ use crate::{Db, KEY};
 
 const DAY: i64 = 86_400_000;
 const KEPT: &str = "tests.raised-for-good";
+const ALIKE: &str = "tests.raised-alike";
 const ODD_NAME: &str = r"tests.raised-'?$1\";
 
 #[idempotent(consumer = "tests.raised-for-good", key = "{id}")]
 async fn kept(tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<()> {
+    record(tx, id).await
+}
+
+/// Has the retention of [`raised`], so a purge looks for both names at once.
+#[idempotent(consumer = "tests.raised-alike", key = "{id}", retention = "45d")]
+async fn alike(tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<()> {
     record(tx, id).await
 }
 
@@ -44,7 +51,13 @@ async fn store(world: &World, consumer: &'static str, key: &str, age: u32) {
 async fn each_claim_is_extended_to_its_handlers_retention_from_when_it_was_processed() {
     let world = World::new().await;
     had_retention(&world, 7).await;
-    let extended = [(RAISED, "a", 8, 45), (RAISED, "b", 44, 45), (KEPT, "c", 900, 36_500), (ODD_NAME, "d", 19, 20)];
+    let extended = [
+        (RAISED, "a", 8, 45),
+        (RAISED, "b", 44, 45),
+        (KEPT, "c", 900, 36_500),
+        (ODD_NAME, "d", 19, 20),
+        (ALIKE, "i", 9, 45),
+    ];
     let deleted = [(RAISED, "e", 45), (ODD_NAME, "f", 21), ("tests", "g", 8), ("TESTS.RAISED", "h", 8)];
     let start = now(&world).await;
     for (consumer, key, age) in extended.map(|(consumer, key, age, _)| (consumer, key, age)).into_iter().chain(deleted)
@@ -55,7 +68,7 @@ async fn each_claim_is_extended_to_its_handlers_retention_from_when_it_was_proce
 
     log::start();
     assert_eq!(purge(&world.pool).await.unwrap(), 4);
-    assert!(log::has_line(&["INFO", "extended", "claims=4", RAISED, KEPT]), "{}", log::text());
+    assert!(log::has_line(&["INFO", "extended", "claims=5", RAISED, KEPT]), "{}", log::text());
     for (_, key, age, retention) in extended {
         let stored_at = expiry(&world, key).await - (retention - i64::from(age)) * DAY;
         assert!(stored.contains(&stored_at), "{key}: {stored_at} is not in {stored:?}");
@@ -63,6 +76,7 @@ async fn each_claim_is_extended_to_its_handlers_retention_from_when_it_was_proce
     assert!(raised(&world.pool, "b").await.unwrap().is_duplicate());
     assert!(kept(&world.pool, "c").await.unwrap().is_duplicate());
     assert!(oddly_named(&world.pool, "d").await.unwrap().is_duplicate());
+    assert!(alike(&world.pool, "i").await.unwrap().is_duplicate());
     assert!(raised(&world.pool, "e").await.unwrap().is_processed());
 
     log::start();

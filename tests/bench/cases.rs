@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::group::{Average, Case, Group, Ratio, Timing};
 use crate::trial::Method::{
-    BaselineBatch, BaselineSingle, Batch, BatchWithJoin, Durare, Each, HandWritten, HandWrittenBatch, Redis, Single,
-    SingleWithJoin,
+    BaselineBatch, BaselineFunction, BaselineFunctionBatch, BaselineSingle, Batch, BatchWithJoin, Durare, Each,
+    Function, FunctionBatch, HandWritten, HandWrittenBatch, Redis, Single, SingleWithJoin,
 };
 use crate::trial::Setup::{BinaryLog, Local, Remote};
 use crate::trial::Variant::{Join, Key, KeyAndSequence, OccurredAt, Replay, Sequence};
@@ -59,6 +59,7 @@ pub(crate) fn all() -> Vec<Group> {
         Group::new("previous-key", SINGLES, previous(&OPTION_ROWS[..1])),
         Group::new("previous-batch", Timing { turns: 4, ..QUICK.with_budget(8) }, previous_batch()),
         Group::new("previous-options", SINGLES.with_budget(4), previous(&OPTION_ROWS[1..])).on_request(),
+        Group::new("previous-functions", SINGLES.with_budget(4), previous_functions()).on_request(),
     ]
 }
 
@@ -186,6 +187,16 @@ fn previous(rows: &[OptionRow]) -> Vec<Case> {
 
 fn previous_batch() -> Vec<Case> {
     vec![Case::new("batch", "`batch` ÷ previous release", compare(Batch, BaselineBatch, New, Local))]
+}
+
+fn previous_functions() -> Vec<Case> {
+    let case =
+        |name, label, ratios| Case::new(name, format!("{label} through the functions ÷ previous release"), ratios);
+    let single = |row: &OptionRow| {
+        case(row.name, row.label, compare(Function(row.variant), BaselineFunction(row.variant), row.workload, Local))
+    };
+    let batch = case("batch", "`batch`", compare(FunctionBatch, BaselineFunctionBatch, New, Local));
+    OPTION_ROWS.iter().map(single).chain([batch]).collect()
 }
 
 /// Compares two methods with each number of workers.

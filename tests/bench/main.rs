@@ -14,6 +14,7 @@ mod constraints;
 mod dialect;
 mod engine;
 mod estimate;
+mod functions;
 mod group;
 mod hand_written;
 mod handlers;

@@ -15,7 +15,8 @@ usage: cargo bench -p bench -- [DATABASE]... [GROUP]... [OPTION]...
 
 DATABASE       postgres, mariadb or sqlite
 GROUP          options, latency, duplicates, batch, joins, constraints, failing, transfers, slow, sorted, bulk,
-               redis, previous-key or previous-batch; and only if they are named, durare or previous-options
+               redis, previous-key or previous-batch; and only if they are named, durare, previous-options or
+               previous-functions
                (redis needs redis-server, and unless it is named, is left out without it)
 instructions   count the client's instructions for one delivery (needs valgrind)
 CLAIMS         fill a table with this many claims, then measure its size and a purge

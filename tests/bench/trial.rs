@@ -34,6 +34,11 @@ pub(crate) enum Method {
     /// [`Method::Single`], built against the previous release.
     BaselineSingle(Variant),
     BaselineBatch,
+    /// [`Method::Single`], with the library's functions in place of the attribute.
+    Function(Variant),
+    FunctionBatch,
+    BaselineFunction(Variant),
+    BaselineFunctionBatch,
     /// `idempotency-kit`.
     Redis,
     /// A workflow with one transactional step.
@@ -160,7 +165,11 @@ impl Trial {
     }
 
     pub(crate) fn is_baseline(self) -> bool {
-        matches!(self, Self::Throughput(Method::BaselineSingle(_) | Method::BaselineBatch, _))
+        use Method::{BaselineBatch, BaselineFunction, BaselineFunctionBatch, BaselineSingle};
+        matches!(
+            self,
+            Self::Throughput(BaselineSingle(_) | BaselineBatch | BaselineFunction(_) | BaselineFunctionBatch, _)
+        )
     }
 }
 

@@ -12,7 +12,7 @@ use crate::backend::{ACCOUNTS, Backend};
 use crate::handlers::{self, Action, Credit};
 use crate::trial::{Load, Method, Variant, Workload};
 use crate::turns::{self, Deliver, Delivered};
-use crate::{Result, hand_written};
+use crate::{Result, functions, hand_written};
 
 /// The environment variable that passes the Redis server's URL to a trial.
 pub(crate) const REDIS_URL: &str = "IDEMPOTENT_BENCH_REDIS";
@@ -112,9 +112,13 @@ impl<DB: Backend> Deliver for Worker<DB> {
 impl<DB: Backend> Worker<DB> {
     fn generate_events(&mut self) {
         let count = match self.method {
-            Method::Batch | Method::BatchWithJoin | Method::BaselineBatch | Method::HandWrittenBatch | Method::Each => {
-                BATCH_SIZE
-            }
+            Method::Batch
+            | Method::BatchWithJoin
+            | Method::BaselineBatch
+            | Method::FunctionBatch
+            | Method::BaselineFunctionBatch
+            | Method::HandWrittenBatch
+            | Method::Each => BATCH_SIZE,
             _ => 1,
         };
         self.events = (0..count).map(|_| self.random_event()).collect();
@@ -150,6 +154,10 @@ impl<DB: Backend> Worker<DB> {
                 let results = per_message(Box::pin(handlers::credit_batch(pool, events)).await)?;
                 events.iter().zip(results).try_for_each(|(event, result)| check(event, result))?;
             }
+            Method::Function(variant) | Method::BaselineFunction(variant) => {
+                Box::pin(functions::single(pool, variant, first)).await?
+            }
+            Method::FunctionBatch | Method::BaselineFunctionBatch => Box::pin(functions::batch(pool, events)).await?,
             Method::SingleWithJoin => _ = Box::pin(handlers::outer(pool, first)).await?,
             Method::BatchWithJoin => {
                 let mut results = per_message(Box::pin(handlers::outer_batch(pool, events)).await)?;

@@ -155,7 +155,7 @@ impl<DB: Backend> Worker<DB> {
                 events.iter().zip(results).try_for_each(|(event, result)| check(event, result))?;
             }
             Method::Function(variant) | Method::BaselineFunction(variant) => {
-                Box::pin(functions::single(pool, variant, first)).await?
+                Box::pin(functions::single(pool, variant, first)).await?;
             }
             Method::FunctionBatch | Method::BaselineFunctionBatch => Box::pin(functions::batch(pool, events)).await?,
             Method::SingleWithJoin => _ = Box::pin(handlers::outer(pool, first)).await?,

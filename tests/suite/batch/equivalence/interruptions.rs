@@ -1,9 +1,13 @@
 //! Handlers that panic, abandon a statement or lose their transaction.
 
+use std::cell::Cell;
+use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
-use std::time::Duration;
+use std::pin::pin;
+use std::time::{Duration, Instant};
 
-use futures_util::FutureExt as _;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use idempotent_runtime::position_of;
 use servers::{FrozenClock, eventually};
 use sqlx::{Connection as _, Executor as _, MySqlConnection};
@@ -117,9 +121,10 @@ async fn abandoned_prepare_does_not_keep_its_neighbours_from_committing() {
 async fn assert_neighbours_commit(shop: &Shop, index: usize, steps: &[Step]) {
     shop.reset().await;
     let messages = among_good_messages(index, steps);
+    let woken_at = Cell::new(Instant::now());
     let mut results = tokio::select! {
-        results = shop.deliver_batch(&messages) => results,
-        () = skip_reply_timeouts(shop), if DATABASE == "MySQL" => panic!("the batch hangs\n{}", list(&messages)),
+        results = record_wakeups(shop.deliver_batch(&messages), &woken_at) => results,
+        () = skip_reply_timeouts(shop, &woken_at), if DATABASE == "MySQL" => panic!("the batch hangs\n{}", list(&messages)),
     };
     let context = format!("{results:?}\n{}", list(&messages));
     let own = results.remove(index);
@@ -132,15 +137,31 @@ async fn assert_neighbours_commit(shop: &Shop, index: usize, steps: &[Step]) {
     assert_eq!(shop.effects_of("bad").await, 1, "{context}");
 }
 
+/// Runs `future`, and keeps the real time at which it was last woken in `woken_at`.
+async fn record_wakeups<T>(future: impl Future<Output = T>, woken_at: &Cell<Instant>) -> T {
+    let mut future = pin!(future);
+    let recorded = poll_fn(|context| {
+        woken_at.set(Instant::now());
+        future.as_mut().poll(context)
+    });
+    // Unlike `select!`, this does not poll a future when something else wakes the task.
+    FuturesUnordered::from_iter([recorded]).next().await.unwrap()
+}
+
 /// Moves the clock on, by up to ten minutes, while sqlx waits for a reply from an idle MySQL server.
-async fn skip_reply_timeouts(shop: &Shop) {
+///
+/// The batch must be idle too. A busy server still lists a session that the batch has closed, and moving the clock
+/// then would time out the batch's next login.
+async fn skip_reply_timeouts(shop: &Shop, woken_at: &Cell<Instant>) {
     let idle_sessions = "
         SELECT id FROM information_schema.processlist WHERE db = database() AND command = 'Sleep' AND time > 1";
     let mut connection = MySqlConnection::connect(shop.world.database.url()).await.unwrap();
     // Small steps let the timeouts fire in their usual order.
     for _ in 0..600 {
         // One is the test's observer, and the other the pool's only connection.
-        let is_stalled = async || connection.fetch_all(idle_sessions).await.unwrap().len() == 2;
+        let is_stalled = async || {
+            connection.fetch_all(idle_sessions).await.unwrap().len() == 2 && woken_at.get().elapsed().as_secs() >= 1
+        };
         eventually("the batch ends or stalls", is_stalled).await;
         pause();
         advance(Duration::from_secs(1)).await;

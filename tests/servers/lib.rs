@@ -29,6 +29,7 @@ mod proxy;
 mod psql;
 mod server;
 mod service;
+mod smtp;
 mod subscription;
 mod wait;
 
@@ -43,5 +44,6 @@ pub use proxy::{Cut, Proxy};
 pub use psql::{pg_dump, psql};
 pub use server::Server;
 pub use service::Service;
+pub use smtp::receive_mail;
 pub use subscription::Subscription;
 pub use wait::eventually;

@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use servers::{Database, eventually};
+use servers::{Database, eventually, receive_mail};
 use sqlx::{Executor as _, PgPool};
 
-use crate::{post, program, receive, start, wait_until};
+use crate::{post, program, start, wait_until};
 
 const CONCURRENT_MAILS: usize = 8;
 const PAYMENTS: i64 = 20;
@@ -32,7 +32,7 @@ impl Receipts {
                         thread::sleep(delay);
                     }
                 };
-                thread::spawn(move || receive(&stream, accept));
+                thread::spawn(move || receive_mail(&stream, accept));
             }
         });
         receipts

@@ -2,13 +2,13 @@
 
 mod busy;
 
-use std::io::{self, BufRead as _, BufReader, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::io::Write as _;
+use std::net::TcpListener;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread;
 
-use servers::{Database, Service, eventually, free_port};
+use servers::{Database, Service, eventually, free_port, receive_mail};
 use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 
 const GUIDE: &str = include_str!("../../../../idempotent-runtime/src/guide/services.md");
@@ -28,21 +28,6 @@ fn redrive() -> AssertSqlSafe<String> {
 fn the_guide_shows_this_programs_handler() {
     let handler = block(GUIDE, "rust,no_run");
     assert!(handler.contains("async fn record_payment") && PROGRAM.contains(handler));
-}
-
-/// Accepts mails on one SMTP connection and passes each body to `accept` before it confirms the mail.
-fn receive(mut stream: &TcpStream, accept: impl Fn(String)) -> io::Result<()> {
-    stream.write_all(b"220 ready\r\n")?;
-    let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
-    while let Some(command) = lines.next() {
-        if command == "DATA" {
-            stream.write_all(b"354 go on\r\n")?;
-            let mail = lines.by_ref().take_while(|line| line != ".");
-            accept(mail.skip_while(|line| !line.is_empty()).collect());
-        }
-        stream.write_all(b"250 ok\r\n")?;
-    }
-    Ok(())
 }
 
 /// Returns the program, which has not started yet, and its address.
@@ -102,7 +87,7 @@ async fn stalled_connections_time_out_and_the_backlog_drains() {
         }
         for stream in relay.incoming().flatten() {
             let sender = sender.clone();
-            thread::spawn(move || receive(&stream, |mail| sender.send(mail).unwrap()));
+            thread::spawn(move || receive_mail(&stream, |mail| sender.send(mail).unwrap()));
         }
     });
     service.wait_for("the SMTP relay timed out", 8).await;
@@ -143,7 +128,7 @@ async fn each_committed_payment_gets_one_mail() {
     let is_up = relay_is_up.clone();
     thread::spawn(move || {
         for stream in relay.incoming().flatten().filter(|_| is_up.load(Ordering::SeqCst)) {
-            let _ = receive(&stream, |mail| sender.send(mail).unwrap());
+            let _ = receive_mail(&stream, |mail| sender.send(mail).unwrap());
         }
     });
 

@@ -28,7 +28,8 @@
 //! );
 //! ```
 //!
-//! `examples/webhook` has signature checks, and a worker that survives database restarts.
+//! `examples/webhook` has signature checks, and a worker that survives database restarts. `examples/receipts` is this
+//! program for SQLite, MySQL and MariaDB.
 
 use std::env;
 use std::num::NonZeroU64;

@@ -1,0 +1,6 @@
+//! The tests that run on each database. The test's root defines the program, the pool and the SQL that differs.
+
+mod deliveries;
+mod jobs;
+mod process;
+pub(crate) mod shop;

@@ -1,0 +1,72 @@
+//! Settings, shutdown, and two instances at once.
+
+use servers::eventually;
+
+use super::shop::{Relay, Shop, Webhook, event, instance};
+
+#[tokio::test]
+async fn an_invalid_setting_is_named_in_the_error() {
+    for (name, value) in [("SMTP_TIMEOUT_MS", "0"), ("SMTP_TIMEOUT_MS", "10s"), ("SMTP_PORT", "smtp")] {
+        let mut service = Shop::new(Relay::Accepts).await.service.env(name, value);
+        service.start();
+        assert!(!service.wait().await.success());
+        assert_eq!(service.count(name), 1);
+    }
+}
+
+#[tokio::test]
+async fn sigterm_ends_the_process_once_the_relay_has_confirmed_its_mail() {
+    let mut shop = Shop::start(Relay::Stalls).await;
+    shop.webhook.pay(1).await;
+    shop.relay.wait_for_mails(1).await;
+    shop.service.signal("TERM").await;
+    shop.service.wait_for("shutdown requested", 1).await;
+    assert_eq!(shop.webhook.post(event(2)).await, None);
+
+    shop.relay.set(Relay::Accepts);
+    assert!(shop.service.wait().await.success());
+    shop.assert_done(&[1], &[1]).await;
+}
+
+#[tokio::test]
+async fn sigterm_ends_the_process_and_keeps_the_job_if_the_relay_hangs() {
+    let mut shop = Shop::start(Relay::Stalls).await;
+    shop.webhook.pay(1).await;
+    shop.relay.wait_for_mails(1).await;
+    shop.service.signal("TERM").await;
+    assert_eq!(shop.service.wait().await.code(), Some(1));
+    assert_eq!(shop.service.count("the shutdown timed out"), 1);
+    assert_eq!(shop.count("receipts WHERE queue = 'pending'").await, 1);
+}
+
+/// Delivers a payment as a provider does: again while the service is busy with another delivery of it.
+async fn deliver(webhook: &Webhook, cents: i64) {
+    eventually("the payment is acknowledged", async || match webhook.post(event(cents)).await {
+        Some(200) => true,
+        Some(503) => false,
+        status => panic!("unexpected status: {status:?}"),
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn two_instances_start_together_and_send_each_mail_once() {
+    let mut shop = Shop::new(Relay::Stalls).await;
+    let (mut second, second_webhook) = instance(&shop.database, &shop.relay);
+    shop.service.start();
+    second.start_until("listening").await;
+    shop.service.wait_for("listening", 1).await;
+
+    let amounts: Vec<_> = (1..=60).collect();
+    for &cents in &amounts {
+        tokio::join!(deliver(&shop.webhook, cents), deliver(&second_webhook, cents));
+        if cents == 20 {
+            // Each instance has eight slots, so both now hold jobs. The other deliveries compete with their workers.
+            shop.relay.wait_for_mails(9).await;
+            shop.relay.set(Relay::Accepts);
+        }
+    }
+    shop.assert_done(&amounts, &amounts).await;
+    shop.service.terminate().await;
+    second.terminate().await;
+}

@@ -1,0 +1,66 @@
+//! Runs the program's MySQL form on MariaDB.
+
+mod cases;
+
+use servers::{Cut, Database, Proxy, eventually};
+use sqlx::MySqlPool as Pool;
+
+use cases::shop::{Relay, Shop, event};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_receipts-mysql");
+
+/// Fails a delivery after it has inserted its job.
+const FAIL: &str = "CREATE TRIGGER fault AFTER INSERT ON receipts FOR EACH ROW SIGNAL SQLSTATE '45000'";
+
+/// Stalls a delivery after it has inserted its job. `SLEEP` returns early once its client is gone.
+const STALL: &str = "CREATE TRIGGER fault AFTER INSERT ON receipts FOR EACH ROW DO SLEEP(60)";
+
+async fn new_database() -> Database {
+    Database::mariadb().await
+}
+
+async fn is_stalled(pool: &Pool) -> bool {
+    let sleepers = "SELECT count(*) FROM information_schema.processlist WHERE db = database() AND state = 'User sleep'";
+    sqlx::query_scalar::<_, i64>(sleepers).fetch_one(pool).await.unwrap() > 0
+}
+
+async fn start_behind_proxy() -> (Shop, Proxy) {
+    let mut shop = Shop::new(Relay::Accepts).await;
+    let proxy = Proxy::start(shop.database.url()).await;
+    shop.service = shop.service.env("DATABASE_URL", proxy.url());
+    shop.service.start_until("listening").await;
+    (shop, proxy)
+}
+
+#[tokio::test]
+async fn the_worker_outlasts_a_database_outage() {
+    let (mut shop, proxy) = start_behind_proxy().await;
+    proxy.go_offline();
+    assert_eq!(shop.webhook.post(event(1)).await, Some(503));
+    shop.service.wait_for("subscriber stream error", 1).await;
+    proxy.go_online();
+
+    shop.webhook.pay(1).await;
+    shop.assert_done(&[1], &[1]).await;
+}
+
+#[tokio::test]
+async fn sigterm_ends_the_process_while_the_database_hangs() {
+    let (mut shop, proxy) = start_behind_proxy().await;
+    proxy.cut(Cut::Silent("START TRANSACTION"));
+    eventually("the worker's poll hangs", async || !proxy.is_waiting()).await;
+    shop.service.terminate().await;
+}
+
+#[tokio::test]
+async fn the_sessions_time_zone_delays_no_job() {
+    for offset in ["-08:00", "%2B08:00"] {
+        let mut shop = Shop::new(Relay::IsDown).await;
+        shop.service = shop.service.env("DATABASE_URL", format!("{}&timezone={offset}", shop.database.url()));
+        shop.service.start_until("listening").await;
+        shop.webhook.pay(1).await;
+        shop.service.wait_for("receipt 1 failed", 1).await;
+        shop.relay.set(Relay::Accepts);
+        shop.assert_done(&[1], &[1]).await;
+    }
+}

@@ -3,6 +3,7 @@
 //! A program cannot have two versions of one handler, so a `Claim` stands in for the version that is not on the page.
 //! Only `releases` builds each version as a program. `crate::model` tests "Stop and convert" as a whole.
 
+mod anothers_refusal;
 mod forever;
 mod key_change;
 mod numeric_column;

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use fastrand::Rng;
 
-use super::message::Message;
+use super::message::{Arrival, Message};
 use super::program::{Handler, Role};
 use super::records::{Records, find_damage, look_up_position};
 use super::scenario::Change;
@@ -62,7 +62,8 @@ struct Operator<'w, 'a> {
 }
 
 impl<'a> Operator<'_, 'a> {
-    /// "Settle a message" or "Rerun a message".
+    /// "Settle a message" or "Rerun a message". Without `replay`, both begin alike, so the cases that forbid a rerun are
+    /// checked only once, after the claims are stored.
     async fn repair_one(&mut self, message: &'a Message, way: Way) -> Result<()> {
         self.store_claims(message, way).await?;
         let records = Records::read(self.world).await?;
@@ -150,13 +151,22 @@ impl<'a> Operator<'_, 'a> {
 
     async fn store_claims(&mut self, message: &'a Message, way: Way) -> Result<()> {
         let step = if way == Way::Settle { Step::StoreClaimsToSettle } else { Step::StoreClaimsToRerun };
-        for claim in self.handlers.clone().iter().filter_map(|handler| handler.key_claim(message, 0)) {
+        for handler in self.handlers.clone() {
+            let Some(claim) = handler.key_claim(message, 0) else { continue };
             self.let_traffic_in(message).await?;
-            if self.world.takes(step) {
-                self.world.service.store_claim(claim).await?;
+            if self.world.takes(step) && self.world.service.store_claim(claim).await?.is_processed() {
+                self.expect_no_claim(message, handler.role).await?;
             }
         }
         self.let_traffic_in(message).await
+    }
+
+    /// The page's check of `Processed`. The operator's keys are right, so it must never stop one who takes every step.
+    async fn expect_no_claim(&mut self, message: &Message, role: Role) -> Result<()> {
+        let has_run = Records::read(self.world).await?.of(message).any(|effect| effect.role == role);
+        let is_expected = !has_run || message.arrival == Arrival::Old;
+        ensure!(is_expected || !self.world.takes_every_step(), "message {} had no claim for {role:?}", message.index);
+        Ok(())
     }
 
     /// Replaces the effects that the operator has seen with those of one run.
@@ -194,7 +204,7 @@ impl<'a> Operator<'_, 'a> {
             {
                 let delete = delete_claim(handler.consumer, claim.stored_sender()?, claim.stored_key()?);
                 let deleted = self.execute(&delete, message).await?;
-                // This is the page's check for a mistyped key. It relies on the stored claims.
+                // This is the page's check of the statement's values. It relies on the stored claims.
                 ensure!(deleted == 1 || !self.world.takes(Step::StoreClaimsToRerun), "no row: {delete}");
             }
         }

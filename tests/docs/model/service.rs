@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use idempotent_runtime::{Claim, Database, dead_letter, deliver, join, migrate, purge};
+use idempotent_runtime::{Claim, Database, Outcome, dead_letter, deliver, join, migrate, purge};
 use sqlx::sqlite::{SqliteConnectOptions, SqliteSynchronous};
 use sqlx::{AssertSqlSafe, Executor, MySqlPool, PgPool, Pool, SqlitePool, Transaction};
 
@@ -102,8 +102,8 @@ impl Service {
     }
 
     /// Calls the runbook's listing.
-    pub(super) async fn store_claim(&self, claim: Claim) -> sqlx::Result<()> {
-        on_pool!(self, |pool| store_claim(pool, claim)).map(drop)
+    pub(super) async fn store_claim(&self, claim: Claim) -> sqlx::Result<Outcome<()>> {
+        on_pool!(self, |pool| store_claim(pool, claim))
     }
 
     pub(super) async fn purge(&self) -> sqlx::Result<()> {

@@ -71,6 +71,10 @@ impl<'a> World<'a> {
         self.omitted != Some(step)
     }
 
+    pub(super) fn takes_every_step(&self) -> bool {
+        self.omitted.is_none()
+    }
+
     /// Delivers the old and the recent messages, with faults, repeats and a purge.
     pub(super) async fn run_history(&mut self) -> Result<()> {
         self.send_with_faults(Arrival::Old).await?;

@@ -14,11 +14,13 @@ mod projection;
 mod renamed_charges;
 mod rerun;
 mod rerun_joined;
+mod responses;
 mod settle;
 mod shorten;
 mod silent_server;
 mod tenant_in_both_sets;
 mod under_traffic;
+mod wrong_claim;
 mod wrong_unit;
 
 use std::assert_matches;

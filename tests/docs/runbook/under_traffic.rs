@@ -3,8 +3,8 @@
 //! In the model, each redelivery has ended before the operator's next statement.
 
 use futures_util::future::join_all;
-use idempotent_runtime::{Claim, Outcome, idempotent, replay};
-use sqlx::{AssertSqlSafe, Executor as _, PgPool, PgTransaction};
+use idempotent_runtime::Claim;
+use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 
 use super::listings::{delete_claim, store_claim};
 use crate::changing::{Credit, credit_account};
@@ -34,6 +34,10 @@ async fn assert_one_effect_each<F: Future<Output = ()>>(repair: impl Fn(PgPool, 
 /// Stores the claim, and then returns the ids of the message's payments.
 async fn claim_and_look(pool: &PgPool, event: &Credit) -> Vec<i64> {
     store_claim(pool, Claim::of("billing.grant_credit", &[("event.id", &event.id)]).unwrap()).await.unwrap();
+    look(pool, event).await
+}
+
+async fn look(pool: &PgPool, event: &Credit) -> Vec<i64> {
     sqlx::query_scalar("SELECT id FROM payments WHERE cents = $1").bind(event.cents).fetch_all(pool).await.unwrap()
 }
 
@@ -57,25 +61,7 @@ async fn a_rerun_message_has_one_effect() {
         assert_eq!(tx.execute(AssertSqlSafe(delete)).await.unwrap().rows_affected(), 1);
         tx.commit().await.unwrap();
         credit_account(&pool, &event).await.unwrap();
+        assert_eq!(look(&pool, &event).await.len(), 1);
     })
     .await;
-}
-
-#[idempotent(consumer = "settled.order", key = "{key}", sender = "{account}", replay)]
-async fn order(_tx: &mut PgTransaction<'_>, account: i64, key: &str) -> sqlx::Result<i64> {
-    Ok(1)
-}
-
-#[tokio::test]
-async fn with_replay_a_settled_request_gets_the_closures_response_unless_it_had_a_claim() {
-    let db = Fixture::new().await;
-    let claim = |key: &str| Claim::of("settled.order", &[("key", &key), ("account", &7)]).unwrap();
-    order(&db.app, 7, "processed").await.unwrap();
-    store_claim(&db.app, claim("no response")).await.unwrap();
-
-    let replayed = Outcome::Replayed;
-    for (key, expected) in [("failed", replayed(2)), ("processed", replayed(1)), ("no response", Outcome::Duplicate)] {
-        replay(&db.app, &claim(key), async |_| Ok::<_, sqlx::Error>(2)).await.unwrap();
-        assert_eq!(order(&db.app, 7, key).await.unwrap(), expected, "{key}");
-    }
 }

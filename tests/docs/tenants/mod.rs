@@ -3,6 +3,7 @@
 mod extensions;
 mod one_tenant_move;
 mod pooled_move;
+mod repairs;
 mod schema_move;
 
 use std::assert_matches;

@@ -1,0 +1,138 @@
+//! The checks that catch a repair with a wrong key, name or path. The service runs in the schema `tenant_a`.
+
+use std::assert_matches;
+
+use futures_util::future::try_join_all;
+use idempotent_runtime::{Claim, Outcome, migrate_in};
+use sqlx::{AssertSqlSafe, Executor as _, PgPool};
+
+use super::OLD as CONSUMER;
+use super::listings::{delete_claim, store_claim, url_with_path};
+use crate::changing::{Credit, credit_account};
+use crate::harness::fixture::{Fixture, app_url, recipe};
+
+/// Message 1 has the key `evt_1`, and pays one cent.
+struct Service {
+    db: Fixture,
+    tenant: PgPool,
+}
+
+impl Service {
+    /// Starts the service, and runs message 1.
+    async fn start() -> Self {
+        let db = Fixture::new().await;
+        migrate_in(&db.owner, "tenant_a").await.unwrap();
+        db.execute("CREATE TABLE tenant_a.payments (LIKE payments INCLUDING ALL)").await;
+        db.execute(&recipe("tenants", "Tables in each schema", 0)).await;
+        let tenant = PgPool::connect(&url_with_path(&app_url(db.database.direct_url()))).await.unwrap();
+        let service = Self { db, tenant };
+        service.send(1).await;
+        service
+    }
+
+    /// Delivers overlapping copies of a message.
+    async fn send(&self, message: i64) {
+        let event = Credit { id: format!("evt_{message}"), cents: message };
+        try_join_all((0..4).map(|_| credit_account(&self.tenant, &event))).await.unwrap();
+    }
+
+    /// Returns the message of each payment.
+    async fn payments(&self) -> Vec<i64> {
+        sqlx::query_scalar("SELECT cents FROM payments ORDER BY 1").fetch_all(&self.tenant).await.unwrap()
+    }
+
+    /// Undoes message 1, deletes the claim of `key`, and delivers the message. The check of the `DELETE` passes.
+    async fn undo_and_deliver(&self, key: &str) {
+        let mut tx = self.tenant.begin().await.unwrap();
+        tx.execute("DELETE FROM payments WHERE cents = 1").await.unwrap();
+        let deleted = tx.execute(AssertSqlSafe(delete_claim(CONSUMER, "stripe", key))).await.unwrap();
+        assert_eq!(deleted.rows_affected(), 1);
+        tx.commit().await.unwrap();
+        self.send(1).await;
+    }
+
+    /// Reruns message 1 with the right key and path.
+    async fn begin_again(&self) {
+        assert_eq!(store(&self.tenant, "evt_1").await, Outcome::Duplicate);
+        self.send(1).await;
+        self.undo_and_deliver("evt_1").await;
+    }
+}
+
+async fn store(pool: &PgPool, key: &str) -> Outcome<()> {
+    store_claim(pool, Claim::of(CONSUMER, &[("event.id", &key)]).unwrap()).await.unwrap()
+}
+
+async fn delete(pool: &PgPool, key: &str) {
+    pool.execute(AssertSqlSafe(delete_claim(CONSUMER, "stripe", key))).await.unwrap();
+}
+
+#[tokio::test]
+async fn going_on_after_an_unexpected_processed_loses_the_effect_until_the_last_check() {
+    let service = Service::start().await;
+    assert_eq!(store(&service.tenant, "evt_2").await, Outcome::Processed(()));
+    service.undo_and_deliver("evt_2").await;
+    assert_eq!(service.payments().await, [0; 0]);
+
+    service.begin_again().await;
+    assert_eq!(service.payments().await, [1]);
+}
+
+#[tokio::test]
+async fn deleting_a_wrong_keys_claim_frees_the_message_that_it_has_blocked() {
+    let service = Service::start().await;
+    assert_eq!(store(&service.tenant, "evt_2").await, Outcome::Processed(()));
+    service.send(2).await;
+    assert_eq!(service.payments().await, [1]);
+
+    delete(&service.tenant, "evt_2").await;
+    service.send(2).await;
+    service.begin_again().await;
+    assert_eq!(service.payments().await, [1, 2]);
+}
+
+/// Only the last check can notice this mistake.
+#[tokio::test]
+async fn another_messages_claim_has_to_be_stored_again() {
+    for (is_stored_again, payments) in [(true, &[1, 2][..]), (false, &[1, 2, 2])] {
+        let service = Service::start().await;
+        service.send(2).await;
+        assert_eq!(store(&service.tenant, "evt_2").await, Outcome::Duplicate);
+        service.undo_and_deliver("evt_2").await;
+        assert_eq!(service.payments().await, [2]);
+
+        if is_stored_again {
+            store(&service.tenant, "evt_2").await;
+        }
+        service.begin_again().await;
+        service.send(2).await;
+        assert_eq!(service.payments().await, payments);
+    }
+}
+
+/// A console that has the right path would delete the message's real claim.
+#[tokio::test]
+async fn a_claim_in_the_wrong_schema_has_to_be_deleted_through_the_same_pool() {
+    let service = Service::start().await;
+    let without_path = &service.db.app;
+    assert_eq!(store(without_path, "evt_1").await, Outcome::Processed(()));
+    delete(without_path, "evt_1").await;
+    service.begin_again().await;
+    assert_eq!((service.payments().await, service.db.count("public.processed_messages").await), (vec![1], 0));
+
+    store(without_path, "evt_1").await;
+    delete(&service.tenant, "evt_1").await;
+    service.send(1).await;
+    assert_eq!(service.payments().await, [1, 1]);
+}
+
+#[tokio::test]
+async fn only_claim_of_refuses_a_wrong_name() {
+    const WRONG: &str = "billing.credit_account";
+    assert_matches!(Claim::of(WRONG, &[("event.id", &"evt_2")]), Err(sqlx::Error::InvalidArgument(_)));
+
+    let service = Service::start().await;
+    store_claim(&service.tenant, Claim::new(WRONG, "evt_2").unwrap().sender("stripe")).await.unwrap();
+    service.send(2).await;
+    assert_eq!(service.payments().await, [1, 2]);
+}

@@ -1,5 +1,6 @@
 //! Checks the relative links, anchors and repository paths in every Markdown file, and the pages that the crates name.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
@@ -86,6 +87,30 @@ fn links_that_differ_in_rustdoc(page: &str, definitions: &str) -> Vec<String> {
     differing
 }
 
+/// Returns the labels that the attribute's reference links to and `definitions`, the text of the macros' `links.txt`, does
+/// not redirect to rustdoc's page, and then those that only `definitions` has. For an API item, any URL passes.
+fn labels_that_differ_in_the_reference(reference: &str, definitions: &str) -> Vec<String> {
+    let rustdoc = Parser::new(definitions);
+    let rustdoc = rustdoc.reference_definitions();
+    let mut unused: BTreeSet<_> = rustdoc.iter().map(|(label, _)| label).collect();
+    let mut differing = Vec::new();
+    for event in Parser::new_ext(reference, Options::ENABLE_TABLES) {
+        let Event::Start(Tag::Link { dest_url, id, .. }) = event else { continue };
+        if dest_url.starts_with('#') || dest_url.contains("://") {
+            continue;
+        }
+        unused.remove(&*id);
+        let expected = dest_url
+            .strip_prefix("../../idempotent-runtime/src/guide/")
+            .map(|page| format!("../idempotent_runtime/guide/{}", page.replacen(".md", "/index.html", 1)));
+        if rustdoc.get(&id).is_none_or(|definition| expected.is_some_and(|url| *definition.dest != url)) {
+            differing.push(id.to_string());
+        }
+    }
+    differing.extend(unused.into_iter().map(str::to_owned));
+    differing
+}
+
 #[test]
 fn every_relative_link_resolves() {
     let files = find_files(repository(), "md");
@@ -123,6 +148,31 @@ fn links_that_rustdoc_would_send_elsewhere_are_found() {
     let page = "[ok][a#b] [ok](#here) [x][a#c] [x][a#d] [x](a.md)\n\n[a#b]: a.md#b\n[a#c]: a.md#c\n[a#d]: a.md#d";
     let definitions = "[a#b]: crate::guide::a#b\n[a#c]: crate::guide::a";
     assert_eq!(links_that_differ_in_rustdoc(page, definitions), ["a.md#c", "a.md#d", "a.md"]);
+}
+
+/// rustdoc does not check these links, because they are URLs.
+#[test]
+fn links_of_the_attributes_reference_lead_to_the_same_section_in_rustdoc() {
+    let read = |name| fs::read_to_string(repository().join("idempotent-macros/src").join(name)).unwrap();
+    let differing = labels_that_differ_in_the_reference(&read("idempotent.md"), &read("links.txt"));
+    assert!(differing.is_empty(), "idempotent.md and its links.txt disagree about {differing:#?}");
+}
+
+#[test]
+fn missing_wrong_and_unused_redirects_of_the_reference_are_found() {
+    let reference = "[a#b] [a#c] [a] [`A`] [`B`] [ok](#here)
+
+[a#b]: ../../idempotent-runtime/src/guide/a.md#b
+[a#c]: ../../idempotent-runtime/src/guide/a.md#c
+[a]: ../../idempotent-runtime/src/guide/a.md
+[`A`]: ../../idempotent-runtime/src/a.rs
+[`B`]: ../../idempotent-runtime/src/b.rs";
+    let definitions = "
+[a#b]: ../idempotent_runtime/guide/a/index.html#b
+[a#c]: ../idempotent_runtime/guide/old/index.html#c
+[old]: ../idempotent_runtime/guide/old/index.html
+[`A`]: ../idempotent_runtime/struct.A.html";
+    assert_eq!(labels_that_differ_in_the_reference(reference, definitions), ["a#c", "a", "`B`", "old"]);
 }
 
 /// rustdoc checks neither the text of a message nor the anchor of a link.

@@ -11,7 +11,8 @@ groups:
         annotations:
           summary: "{{ $labels.consumer }}: {{ $value | humanizePercentage }} of the deliveries fail or are cancelled"
           description: >-
-            Find the error in the service's log and fix its cause, then redrive the dead letters.
+            Find the error in the service's log and fix its cause. Before you redrive dead letters, read "Dead letters"
+            in the runbook, because a redrive can repeat or skip the work of some.
             If the log has "delivery cancelled", see "Deliveries time out" in the runbook.
           runbook_url: idempotent-runtime/src/guide/runbook.md#dead-letters
 

@@ -1,6 +1,6 @@
 //! Tests of the manual. Code and SQL are taken from the pages themselves.
 //!
-//! Each page has one folder, with its name. `reference` is for the documentation of the attribute.
+//! The tests of a page are in a folder with its name. `reference` is for the documentation of the attribute.
 
 /// Includes the Rust blocks of a guide page, as written by `build.rs`.
 macro_rules! include_page {
@@ -19,7 +19,6 @@ mod batches;
 mod changing;
 mod deploying;
 mod errors;
-mod guarantees;
 mod harness;
 mod http;
 mod keys;

@@ -1,8 +1,6 @@
-//! The code of the batches page, and what the page says about shared transactions.
+//! The code of the batches page.
 
 mod chunks;
-mod panics;
-mod sharing;
 
 use std::assert_matches;
 

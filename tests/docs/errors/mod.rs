@@ -1,8 +1,5 @@
 //! The recipes of the errors page.
 
-mod early_end;
-mod own_retry_rules;
-
 use crate::harness::fixture::Fixture;
 
 include_page!("errors");

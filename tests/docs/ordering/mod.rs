@@ -2,7 +2,6 @@
 
 mod numbers;
 mod sagas;
-mod ties;
 
 use idempotent_runtime::{Claim, deliver};
 

@@ -2,7 +2,6 @@
 
 mod isolation;
 mod locks;
-mod nested;
 mod safe_loop;
 
 use crate::harness::fixture::Fixture;

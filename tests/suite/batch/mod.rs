@@ -6,4 +6,5 @@ mod groups;
 mod guards;
 mod limits;
 mod outages;
+mod reruns;
 mod results;

@@ -1,6 +1,8 @@
 //! What a failure means to the caller, and what becomes of its transaction and its connection.
 
+mod cancelled_begin;
 mod disposition;
+mod early_end;
 mod error_kinds;
 mod kept_connections;
 mod lasting_errors;

@@ -1,6 +1,7 @@
 //! Behaviour specific to MariaDB and MySQL.
 
 mod altered_tables;
+mod batch_sharing;
 mod batch_turns;
 mod batches;
 mod commit;

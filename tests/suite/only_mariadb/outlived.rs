@@ -1,9 +1,13 @@
-//! Payouts whose transaction the server rolls back.
+//! Payouts whose transaction is rolled back, by the server or by the body.
 
-use idempotent_runtime::{is_transient, join};
+use std::assert_matches;
+
+use idempotent_runtime::{Disposition, Error, is_transient, join};
 use sqlx::{AssertSqlSafe, Executor as _};
 
-use crate::suite::harness::payout::{assert_paid_once, assert_retried, bank, credit, pay, pay_carelessly};
+use crate::suite::harness::payout::{
+    assert_paid_once, assert_retried, bank, credit, most_payments, pay, pay_carelessly,
+};
 use crate::suite::harness::{Tx, World, claim, deliver_to, drop_after};
 
 /// Makes `pay_second`, which must write account 2, lose a deadlock.
@@ -70,4 +74,34 @@ async fn a_loop_whose_abandoned_last_statement_is_interrupted_is_a_dead_letter()
         Ok(())
     });
     assert_paid_once(&world, &delivery.await.unwrap_err()).await;
+}
+
+/// Runs `ROLLBACK`, a payment and then `statement`, and asserts that the message will be retried.
+async fn pay_after_a_rollback(world: &World, statement: &'static str) {
+    let delivery = deliver_to(&world.pool, "m", async |tx| {
+        tx.execute("ROLLBACK").await?;
+        tx.execute(credit(1)).await?;
+        tx.execute(statement).await.map(drop)
+    });
+    let error = delivery.await.unwrap_err();
+    assert_matches!(Error::find(&error), Some(Error::TransactionLost { claim_kept: false, .. }), "{error}");
+    assert_eq!(Disposition::of(&error), Disposition::Retry, "{statement}: {error}");
+}
+
+#[tokio::test]
+async fn nothing_commits_after_a_rollback_among_plain_statements() {
+    let world = bank().await;
+    pay_after_a_rollback(&world, "SELECT 1").await;
+    assert_eq!(most_payments(&world).await, 0);
+}
+
+#[tokio::test]
+async fn a_commit_or_ddl_after_that_rollback_keeps_the_write_of_every_attempt() {
+    for statement in ["COMMIT", "CREATE TABLE IF NOT EXISTS made (id integer)"] {
+        let world = bank().await;
+        for attempt in 1..=2 {
+            pay_after_a_rollback(&world, statement).await;
+            assert_eq!(most_payments(&world).await, attempt, "{statement}");
+        }
+    }
 }

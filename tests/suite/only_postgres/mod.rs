@@ -1,6 +1,8 @@
 //! Behaviour specific to PostgreSQL.
 
 mod altered_tables;
+mod batch_sharing;
+mod cancelled_commit;
 mod cancelled_joins;
 mod citus;
 mod citus_procedures;

@@ -18,6 +18,7 @@ mod lost_connections;
 mod migration_outages;
 mod outlived;
 mod outside_effects;
+mod own_retry_rules;
 mod purge_after_raise;
 mod purge_concurrency;
 mod purge_during_call;

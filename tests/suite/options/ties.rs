@@ -3,14 +3,14 @@
 use std::assert_matches;
 
 use idempotent_runtime::{Claim, Error, JsonExt as _, Outcome, Ties, UnixSeconds, deliver, deliver_each, idempotent};
-use sqlx::Transaction;
+use sqlx::{AssertSqlSafe, Executor as _, Transaction};
 
 use super::sequence::Order;
 use crate::Db;
 use crate::suite::harness::batches::each_result;
 use crate::suite::harness::paths::{PATHS, Path, assert_is_misuse};
 use crate::suite::harness::results::labels;
-use crate::suite::harness::{World, claim, record};
+use crate::suite::harness::{World, claim, processed_copies, record};
 
 /// A key and a number.
 type Change = (&'static str, i64);
@@ -105,6 +105,33 @@ async fn ties_run_for_new_keys_only() {
     let keyless = Claim::in_sequence("tests", "order", 5).unwrap().ties(Ties::Run);
     let error = deliver(&world.pool, &keyless, async |tx| record(tx, "m").await).await.unwrap_err();
     assert_matches!(Error::find(&error), Some(Error::MissingKey { .. }), "{error}");
+}
+
+/// Stores the event's id as the ticket's state, and then returns `result`.
+#[idempotent(key = "{event}", sequence(entity = "{ticket}", number = "created", ties = "run"))]
+async fn update_ticket(
+    tx: &mut Transaction<'_, Db>,
+    event: i64,
+    ticket: i64,
+    created: UnixSeconds,
+    result: sqlx::Result<()>,
+) -> sqlx::Result<()> {
+    tx.execute(AssertSqlSafe(format!("UPDATE tickets SET state = {event} WHERE id = {ticket}"))).await?;
+    result
+}
+
+#[tokio::test]
+async fn the_retry_of_an_older_tied_event_overwrites_the_newer() {
+    let world = World::new().await;
+    world.run("CREATE TABLE tickets (id integer PRIMARY KEY, state bigint); INSERT INTO tickets VALUES (7, 0)").await;
+    let (older, newer, created) = (1, 2, UnixSeconds(1_700_000_000));
+    let failed = update_ticket(&world.pool, older, 7, created, Err(sqlx::Error::RowNotFound)).await;
+    assert_matches!(failed, Err(sqlx::Error::RowNotFound));
+
+    for (event, runs, state) in [(newer, 1, newer), (older, 1, older), (newer, 0, older)] {
+        assert_eq!(processed_copies(async || update_ticket(&world.pool, event, 7, created, Ok(())).await).await, runs);
+        assert_eq!(world.number("SELECT state FROM tickets").await, state);
+    }
 }
 
 fn without_ties() -> Claim {

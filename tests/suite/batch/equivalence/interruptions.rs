@@ -92,6 +92,12 @@ async fn panic_holds_back_its_entity() {
         assert_eq!(position_of(&shop.world.pool, "tests", "", entity).await.unwrap(), Some(1));
     }
     assert_eq!(shop.world.effects().await, 2);
+
+    // Delivered one at a time, only that message panics, and the one that it held back runs.
+    assert!(!shop.deliver(&messages[0]).await.unwrap().is_processed());
+    AssertUnwindSafe(shop.deliver(&messages[1])).catch_unwind().await.unwrap_err();
+    assert!(shop.deliver(&messages[2]).await.unwrap().is_processed());
+    assert_eq!(shop.world.effect_ids().await, ["after", "before", "other"]);
 }
 
 #[tokio::test]

@@ -34,3 +34,24 @@ async fn tests_that_share_a_database_must_empty_the_librarys_tables_too(pool: Sq
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn a_mocked_handler_needs_no_database() -> sqlx::Result<()> {
+    trait Shipping {
+        async fn ship(&self, pool: &SqlitePool, order: &str) -> sqlx::Result<Outcome<()>>;
+    }
+
+    struct AlreadyShipped;
+
+    impl Shipping for AlreadyShipped {
+        async fn ship(&self, _: &SqlitePool, _: &str) -> sqlx::Result<Outcome<()>> {
+            Ok(Outcome::Duplicate)
+        }
+    }
+
+    let folder = tempfile::tempdir()?;
+    let pool = SqlitePool::connect_lazy(&format!("sqlite://{}/missing.db", folder.path().display()))?;
+    assert_eq!(AlreadyShipped.ship(&pool, "order-1").await?, Outcome::Duplicate);
+    assert!(ship(&pool, "order-1").await.is_err(), "the real handler finds no database");
+    Ok(())
+}

@@ -4,6 +4,8 @@ mod atomicity;
 mod consumer_names;
 mod consumers;
 mod duplicates;
+#[cfg(unix)]
+mod forked_workers;
 mod keys;
 mod one_effect;
 mod own_rows;

@@ -197,10 +197,14 @@ pub(crate) enum After {
     Committed,
 }
 
-/// Connects to the parent's database, if this process was started by [`World::process`].
+/// Returns the URL of the parent's database, if this process was started by [`World::process`].
+pub(crate) fn parents_url() -> Option<String> {
+    env::var("PARENTS_DATABASE").ok()
+}
+
+/// Connects to [`parents_url`].
 pub(crate) async fn parents_database() -> Option<Pool<Db>> {
-    let url = env::var("PARENTS_DATABASE").ok()?;
-    Some(PoolOptions::new().connect(&url).await.unwrap())
+    Some(PoolOptions::new().connect(&parents_url()?).await.unwrap())
 }
 
 /// Reads the session settings that the library changes temporarily.

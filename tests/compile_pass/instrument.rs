@@ -54,6 +54,22 @@ async fn field_named_tx(tx: &mut SqliteTransaction<'_>, transfer: &Transfer) -> 
     sqlx::query_scalar("SELECT 1").fetch_one(&mut **tx).await
 }
 
+/// `macro_rules!` puts an invisible group around each of these fragments.
+macro_rules! with_fragments {
+    ($attribute:meta, $argument:meta, $skip:path, $claim:expr) => {
+        #[idempotent(key = "{id}")]
+        #[$attribute]
+        #[instrument($argument)]
+        #[instrument($skip(claim, pool))]
+        #[instrument(skip(pool, $claim))]
+        #[cfg_attr(true, instrument(level = "debug", $argument))]
+        async fn from_macro(_tx: &mut SqliteTransaction<'_>, id: u8, #[claim] claim: &Claim) -> sqlx::Result<String> {
+            Ok(claim.idempotency_key("a"))
+        }
+    };
+}
+with_fragments!(instrument(skip(claim)), skip(claim, pool), skip, claim);
+
 /// With a `static`, the handler passes its parameters on to a shared body.
 #[idempotent(key = "{id}", batch(name = "all_conditional", over = "id"))]
 async fn conditional(
@@ -74,6 +90,7 @@ fn spawn(pool: SqlitePool) {
         joined(&mut pool.begin().await?, 1).await?;
         field_named_tx(&pool, &Transfer { tx: 1 }).await?;
         conditional(&pool, 1).await?;
+        from_macro(&pool, 1).await?;
         skip_pool(&pool, 1).await
     });
 }

@@ -5,7 +5,6 @@
 mod convert;
 mod erase;
 mod hidden_tables;
-mod hung_handler;
 pub(crate) mod listings;
 mod lost_transaction;
 mod lowered_position;

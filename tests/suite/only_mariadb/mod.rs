@@ -12,6 +12,7 @@ mod failed_savepoint;
 mod full_text;
 mod gap_locks;
 mod hung_duplicate;
+mod hung_handler;
 mod join_level;
 mod late_replies;
 mod lock_order;

@@ -1,10 +1,13 @@
 //! Handlers whose retention a purge can take for a raised one, and the claims that their earlier version stored.
 
-use idempotent_runtime::idempotent;
+use idempotent_runtime::{Claim, deliver, idempotent};
 use sqlx::{Database as _, Transaction};
 
 use crate::suite::harness::{World, record};
 use crate::{Db, KEY};
+
+/// In milliseconds.
+pub(crate) const DAY: i64 = 86_400_000;
 
 /// The name of [`raised`]. The other handlers' names start with it.
 pub(crate) const RAISED: &str = "tests.raised";
@@ -27,6 +30,14 @@ pub(crate) fn days_ago(days: u32) -> String {
         "MySQL" => format!("UTC_TIMESTAMP(6) - INTERVAL {days} DAY"),
         _ => format!("strftime('%Y-%m-%d %H:%M:%f', 'now', '-{days} days')"),
     }
+}
+
+/// Stores a claim that is `age` days old, and expired yesterday.
+pub(crate) async fn store_expired(world: &World, consumer: &'static str, key: &str, age: u32) {
+    let claim = Claim::new(consumer, key).unwrap();
+    assert!(deliver(&world.pool, &claim, async |tx| record(tx, key).await).await.unwrap().is_processed());
+    let times = format!("processed_at = {}, expires_at = {}", days_ago(age), days_ago(1));
+    world.run(&format!("UPDATE processed_messages SET {times} WHERE {KEY} = '{key}'")).await;
 }
 
 /// Stores claims of [`RAISED`] with the keys from 0 up, and with one expiry that has passed.

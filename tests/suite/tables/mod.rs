@@ -7,5 +7,6 @@ mod foreign_tables;
 mod migrate;
 mod purge;
 mod raised_retention;
+mod recorded_raise;
 mod renames;
 mod upgrades;

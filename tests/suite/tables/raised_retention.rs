@@ -11,14 +11,15 @@ use servers::{eventually, log};
 use sqlx::pool::PoolOptions;
 use sqlx::{Database as _, Transaction};
 
+use crate::Db;
 use crate::suite::harness::clock::{expiry, now};
 use crate::suite::harness::expiring_claims::pool_with_expiring_claims;
-use crate::suite::harness::raised_retentions::{COUNT_BACKLOG, RAISED, days_ago, had_retention, raised, store_backlog};
+use crate::suite::harness::raised_retentions::{
+    COUNT_BACKLOG, DAY, RAISED, had_retention, raised, store_backlog, store_expired,
+};
 use crate::suite::harness::tables::POSITIONS;
 use crate::suite::harness::{World, beginning_with, record};
-use crate::{Db, KEY};
 
-const DAY: i64 = 86_400_000;
 const KEPT: &str = "tests.raised-for-good";
 const ALIKE: &str = "tests.raised-alike";
 const ODD_NAME: &str = r"tests.raised-'?$1\";
@@ -39,14 +40,6 @@ async fn oddly_named(tx: &mut Transaction<'_, Db>, id: &str) -> sqlx::Result<()>
     record(tx, id).await
 }
 
-/// Stores a claim that is `age` days old, and expired yesterday.
-async fn store(world: &World, consumer: &'static str, key: &str, age: u32) {
-    let claim = Claim::new(consumer, key).unwrap();
-    assert!(deliver(&world.pool, &claim, async |tx| record(tx, key).await).await.unwrap().is_processed());
-    let times = format!("processed_at = {}, expires_at = {}", days_ago(age), days_ago(1));
-    world.run(&format!("UPDATE processed_messages SET {times} WHERE {KEY} = '{key}'")).await;
-}
-
 #[tokio::test]
 async fn each_claim_is_extended_to_its_handlers_retention_from_when_it_was_processed() {
     let world = World::new().await;
@@ -62,7 +55,7 @@ async fn each_claim_is_extended_to_its_handlers_retention_from_when_it_was_proce
     let start = now(&world).await;
     for (consumer, key, age) in extended.map(|(consumer, key, age, _)| (consumer, key, age)).into_iter().chain(deleted)
     {
-        store(&world, consumer, key, age).await;
+        store_expired(&world, consumer, key, age).await;
     }
     let stored = start..=now(&world).await;
 
@@ -89,7 +82,7 @@ async fn without_a_shorter_retention_on_record_the_expiry_decides() {
     for earlier in [45, 90] {
         let world = World::new().await;
         had_retention(&world, earlier).await;
-        store(&world, RAISED, "m", 8).await;
+        store_expired(&world, RAISED, "m", 8).await;
         assert_eq!(purge(&world.pool).await.unwrap(), 1, "after {earlier} days");
     }
 }
@@ -120,7 +113,7 @@ async fn purge_every_extends_too() {
 #[tokio::test]
 async fn without_the_positions_table_a_purge_warns_and_deletes() {
     let world = World::new().await;
-    store(&world, RAISED, "m", 8).await;
+    store_expired(&world, RAISED, "m", 8).await;
     POSITIONS.remove(&world).await;
     log::start();
     assert_eq!(purge(&world.pool).await.unwrap(), 1);

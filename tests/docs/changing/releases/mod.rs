@@ -5,9 +5,11 @@ mod deploys;
 mod drafts;
 mod edits;
 mod procedures;
+mod purge_jobs;
 mod retentions;
 #[expect(dead_code, reason = "only the releases run handlers")]
 mod service;
+mod siblings;
 mod site;
 mod starts;
 

@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 use super::super::Recipes;
 use super::{Handler, KEY, Release, SHOP, Site, events, handler};
 
-fn purge() -> Handler {
+pub(super) fn purge() -> Handler {
     Handler { source: String::new(), call: "DB::purge(pool).await?;".to_owned() }
 }
 
@@ -17,7 +17,7 @@ fn keeping(retention: Option<&str>) -> Release {
 
 impl Site {
     /// Makes every claim this much older.
-    async fn let_days_pass(&self, days: u32) {
+    pub(super) async fn let_days_pass(&self, days: u32) {
         let earlier = |column: &str| {
             if self.is_sqlite() {
                 format!("{column} = strftime('%Y-%m-%d %H:%M:%f', {column}, '-{days} days')")
@@ -99,8 +99,9 @@ async fn instances_that_purge_and_deliver_at_once_repeat_no_message() {
 }
 
 #[tokio::test]
-async fn a_purge_without_the_handler_keeps_only_the_claims_that_the_statement_has_extended() {
-    let (week, longer, purger) = (keeping(Some("7d")), keeping(Some("30d")), Release::new(&[purge()]));
+async fn an_old_instance_keeps_only_the_claims_that_the_statement_has_extended() {
+    let (week, longer) = (keeping(Some("7d")), keeping(Some("30d")));
+    let purger = Release::new(&[purge(), handler("fulfil", &format!(r#"{KEY}, retention = "7d""#)).called_by("")]);
     let recipes = Recipes::read();
     for site in Site::all().await {
         site.run(&week, &events(1)).await;

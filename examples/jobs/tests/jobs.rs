@@ -120,6 +120,38 @@ async fn a_last_attempt_that_a_shutdown_interrupts_in_an_outage_is_repeated() {
 }
 
 #[tokio::test]
+async fn the_changelogs_step_frees_the_jobs_that_were_queued_with_a_limit() {
+    let database = PostgresFixture::start().await;
+    let mut worker = start_worker(&database, "1").await.env("TIMEOUT_MS", "2000");
+    database.wait_for(DONE, 100).await;
+    worker.terminate().await;
+    let changelog = include_str!("../../../CHANGELOG.md");
+    let remove_limits = changelog.split('`').find(|code| code.starts_with("UPDATE apalis.jobs")).unwrap();
+    let has_limit = "UPDATE apalis.jobs SET max_attempts = 1 WHERE status = 'Pending'";
+
+    // An outage interrupts the only attempt of one job before the step, and that of another after it.
+    for (customer, takes_step) in [("before", false), ("after", true)] {
+        enqueue(&database, &invoice(customer)).await;
+        database.execute(has_limit).await;
+        if takes_step {
+            database.execute(remove_limits).await;
+            database.execute(include_str!("../redrive.sql")).await;
+        }
+        let _lock = database.block_writes("invoices").await;
+        worker.start_until("the database is unavailable").await;
+        worker.terminate().await;
+        let stranded = "SELECT count(*) FROM apalis.jobs WHERE status <> 'Done' AND attempts >= max_attempts";
+        assert_eq!(database.number(stranded).await, i64::from(!takes_step));
+        // Each start queues the month's invoices again.
+        database.execute("DELETE FROM apalis.jobs WHERE position('2026-10' IN encode(job, 'escape')) > 0").await;
+    }
+
+    worker.start_until(READY).await;
+    database.wait_for(DONE, 102).await;
+    assert_eq!(counts(&database, &worker).await, "102 messages, 0 failing, 0 kills, 102 effects");
+}
+
+#[tokio::test]
 async fn shutdown_finishes_the_running_jobs_when_every_slot_is_in_use() {
     let database = PostgresFixture::start().await;
     let mut worker = start_worker(&database, "25").await;

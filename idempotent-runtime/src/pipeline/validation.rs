@@ -50,8 +50,10 @@ fn require_retention(claim: &Claim) -> sqlx::Result<()> {
     if claim.checks_age && !claim.key.is_empty() && claim.retention.is_none() {
         return Err(sqlx::Error::InvalidArgument(format!(
             "a claim of `{}` has a key and `occurred_at`, so it needs a `retention`, the age at which a message \
-             without a claim is rejected. If the handler is deployed, give it 7 days if it already had `occurred_at`, \
-             and otherwise 36,500 days. Before you choose another value, read `idempotent_runtime::guide::changing`",
+             without a claim is rejected. For a new handler, choose one that outlasts the last redelivery. If you are adding \
+             `occurred_at` to a deployed handler, give it `Duration::MAX`, and read `idempotent_runtime::guide::changing` \
+             before you choose another. One that already had `occurred_at` keeps the retention that it ran with: see 0.2.0 \
+             in the changelog",
             claim.consumer
         )));
     }

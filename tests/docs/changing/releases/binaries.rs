@@ -24,7 +24,8 @@ async fn each_adds_handlers_and_starts_in_either_order() {
     let api = [binary("api", &["pay"]), binary("api", &["pay", "refund"])];
     let worker = [binary("worker", &["ship"]), binary("worker", &["ship", "mail"])];
     let renamed = binary("api", &["pay", "give_back"]);
-    let moved = binary("worker", &["ship", "mail", "refund"]);
+    let refund = handler("refund", &format!(r#"{KEY}, consumer = "shop.refund""#));
+    let moved = Release::of(Crate { name: "worker", ..SHOP }, &[handler("ship", KEY), handler("mail", KEY), refund]);
     for (first, second) in [(&api, &worker), (&worker, &api)] {
         for from_format_4 in [false, true] {
             for site in Site::all().await {

@@ -181,7 +181,9 @@ async fn raise_the_retention_without_occurred_at() {
             let warning = site.run(&long, &events(2)).await;
             assert!(["WARN", "`shop.fulfil`", "`revision = 2`"].iter().all(|part| warning.contains(part)), "{warning}");
         }
-        assert_eq!(site.run(&short, &events(3)).await, "");
+        // An old instance restarts, which looks like a rollback.
+        let warning = site.run(&short, &events(3)).await;
+        assert!(warning.contains("gone back to a shorter `retention`") && warning.lines().count() == 1, "{warning}");
         extend_claims(&site).await;
         assert_eq!(site.run(&confirmed, &events(4)).await, "");
         site.assert_effects("fulfil", &events(4)).await;

@@ -47,7 +47,7 @@ async fn a_rollback_is_compared_with_the_highest_revision_of_its_crate() {
     let (first, same_shape, edited) = (release("acme", 1), release("acme", 2), release("{event.tenant}", 3));
     let reverted = release("acme", 4);
     let options = format!(r#"{KEY}, sender = "worker", revision = 9"#);
-    let other_crate = Release::of(Crate { name: "worker", ..SHOP }, &[handler("fulfil", &options)]);
+    let other_crate = Release::of(Crate { is_binary: false, ..SHOP }, &[handler("fulfil", &options)]);
     for site in Site::all_and_a_tenant().await {
         for release in [&other_crate, &first, &same_shape, &first, &edited] {
             assert_eq!(site.run(release, &[]).await, "");

@@ -1,5 +1,6 @@
 -- Replaces PostgreSQL's `processed_messages` with a table that has 16 hash partitions. It blocks deliveries while it runs.
--- A delivery then touches one partition, and a purge visits all of them.
+-- A delivery then touches one partition, and a purge visits all of them. Partitioning by time cannot work, because the time would
+-- become part of the primary key, and a later redelivery would be a new row.
 --
 -- It needs PostgreSQL 13 or later. Run it once, after `migrate`, as the owner of the table and of any publications that contain it.
 -- The copy and its indexes are one statement, so any `statement_timeout` must allow for all of that. If it fails, nothing is changed.

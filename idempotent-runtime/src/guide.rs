@@ -10,7 +10,7 @@
 //! | [Guarantees](guarantees) | The terms, what you can rely on, the rules for a handler, and the limits |
 //! | [Keys](keys) | Choosing a key, a consumer name and a retention |
 //! | [Errors](errors) | Which failures to retry, and which to dead-letter |
-//! | [Testing](testing) | Testing a handler against a database |
+//! | [Testing](testing) | Testing with and without a database |
 //!
 //! # Features
 //!

@@ -44,6 +44,7 @@ groups:
           runbook_url: idempotent-runtime/src/guide/runbook.md#a-handler-was-renamed
 
       # Without `purge_every`, Prometheus misses each process's first purge, so a job that purges once never counts.
+      # This can also fire for a service that purges less than twice a day.
       - alert: NobodyPurges
         expr: |
           sum by (job) (increase(idempotent_messages_total[1d])) > 0

@@ -129,6 +129,20 @@ async fn a_return_to_a_longer_retention_applies_with_the_advised_revision() {
 }
 
 #[tokio::test]
+async fn a_raise_that_is_deployed_again_after_its_rollback_applies_with_the_advised_revision() {
+    let (longer, rolled_back, job) = (service(Some("45d"), 2), service(Some("7d"), 3), job());
+    let confirmed = service(Some("45d"), 4);
+    for site in Site::all_and_a_tenant().await {
+        site.run(&longer, &[]).await;
+        site.run(&rolled_back, &events(1)).await;
+        let log = site.run(&longer, &[]).await;
+        assert!(log.contains("`retention`") && log.contains("`revision = 4`") && log.lines().count() == 1, "{log}");
+        assert_eq!(site.run(&confirmed, &[]).await, "");
+        site.assert_job_keeps_it_for(&job, 44).await;
+    }
+}
+
+#[tokio::test]
 async fn jobs_that_purge_while_instances_deliver_repeat_no_message() {
     let (week, longer, job) = (service(Some("7d"), 1), service(Some("45d"), 2), job());
     for site in Site::all_and_a_tenant().await {

@@ -91,6 +91,28 @@ async fn deleting_a_wrong_keys_claim_frees_the_message_that_it_has_blocked() {
     assert_eq!(service.payments().await, [1, 2]);
 }
 
+/// A message that never ran gives `Processed` for the right claim too.
+#[tokio::test]
+async fn only_a_redelivery_shows_a_wrong_key_or_path_for_a_dead_letter() {
+    for (has_path, key, is_right) in [(true, "evt_2", true), (true, "evt_3", false), (false, "evt_2", false)] {
+        let service = Service::start().await;
+        let pool = if has_path { &service.tenant } else { &service.db.app };
+        assert_eq!(store(pool, key).await, Outcome::Processed(()));
+        service.send(2).await;
+        assert_eq!(service.payments().await == [1], is_right);
+
+        if is_right {
+            service.tenant.execute("INSERT INTO payments (cents) VALUES (2)").await.unwrap();
+        } else {
+            delete(pool, key).await;
+            assert_eq!(store(&service.tenant, "evt_2").await, Outcome::Duplicate);
+        }
+        service.send(2).await;
+        service.send(3).await;
+        assert_eq!(service.payments().await, [1, 2, 3]);
+    }
+}
+
 /// Only the last check can notice this mistake.
 #[tokio::test]
 async fn another_messages_claim_has_to_be_stored_again() {

@@ -72,6 +72,9 @@ async fn both_tenants_carry_on_and_the_new_schema_gets_no_row_of_the_other_sende
     // Step 7.
     let moved = db.app_with_path("tenant_a,public");
     migrate(&moved).await.unwrap();
+    for table in ["processed_messages", "processed_messages_positions"] {
+        db.execute(&format!("DELETE FROM public.{table} WHERE consumer = 'tenants.book' AND sender = 'acme'")).await;
+    }
 
     assert_eq!((send(&moved, "acme", 4).await, send(&db.app, "other", 6).await), (2, 2));
     assert_eq!((db.count("tenant_a.entries").await, db.count("public.entries").await), (8, 12));

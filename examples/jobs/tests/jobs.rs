@@ -141,7 +141,7 @@ async fn the_changelogs_step_frees_the_jobs_that_were_queued_with_a_limit() {
         worker.start_until("the database is unavailable").await;
         worker.terminate().await;
         let stranded = "SELECT count(*) FROM apalis.jobs WHERE status <> 'Done' AND attempts >= max_attempts";
-        assert_eq!(database.number(stranded).await, i64::from(!takes_step));
+        assert_eq!(database.number(stranded).await, usize::from(!takes_step));
         // Each start queues the month's invoices again.
         database.execute("DELETE FROM apalis.jobs WHERE position('2026-10' IN encode(job, 'escape')) > 0").await;
     }

@@ -3,7 +3,7 @@
 //! Settings: `DATABASE_URL`, `LISTEN` (default `127.0.0.1:3000`), `SMTP_PORT` of a local relay (default 25), and
 //! `SMTP_TIMEOUT_MS` for each mail (default ten minutes).
 //!
-//! Events that can never be processed go to the table `dead_letters`. Send this twice, and one mail goes out:
+//! Send this twice, and one mail goes out:
 //!
 //! ```sh
 //! curl localhost:3000/webhook --json '{"id": "evt_1", "email": "ada@example.com", "cents": 500}'
@@ -13,12 +13,14 @@
 //!
 //! It does not authenticate requests: verify your provider's signature before exposing it.
 //!
+//! `examples/webhook` has signature checks, and a worker that survives database restarts. `examples/receipts` is this
+//! program for SQLite, MySQL and MariaDB.
+//!
 //! # The queue
 //!
 //! `graphile_worker` creates its own schema, so the service's account needs `CREATE` on the database. It tries a mail 25
-//! times with exponential backoff, and then keeps the job as a dead letter. Here, a timeout or a crash counts as an
-//! attempt, and a killed worker's jobs return after about five minutes. To run the dead letters again, use this under the
-//! service's account:
+//! times with exponential backoff, and then keeps it as a dead job. Here, a timeout or a crash counts as an attempt, and a
+//! killed worker's jobs return after about five minutes. To run the dead jobs again, use this under the service's account:
 //!
 //! ```sql
 //! SELECT id FROM graphile_worker.reschedule_jobs(
@@ -28,8 +30,21 @@
 //! );
 //! ```
 //!
-//! `examples/webhook` has signature checks, and a worker that survives database restarts. `examples/receipts` is this
-//! program for SQLite, MySQL and MariaDB.
+//! # Events that were not processed
+//!
+//! An event that can never be processed is stored as a dead letter, once for each distinct body. To run it again, follow
+//! the steps under this heading in `examples/receipts/src/main.rs`, but list and delete the letters with these statements:
+//!
+//! ```sql
+//! SELECT hash, received_at, needs_repair, error, encode(body, 'escape') FROM dead_letters;
+//! ```
+//!
+//! ```sql
+//! DELETE FROM dead_letters WHERE hash = '\x…' AND NOT needs_repair;
+//! ```
+//!
+//! The list doubles each backslash, and shows bytes outside ASCII in octal. `convert_from(body, 'UTF8')` gives one
+//! letter's body as you have to post it.
 
 use std::env;
 use std::num::NonZeroU64;
@@ -40,7 +55,7 @@ use axum::{Json, Router, body::Bytes, extract::State, http::StatusCode, routing:
 use graphile_worker::{
     IntoTaskHandlerResult, JobRecovery, JobRecoveryResult, LocalQueueConfig, TaskHandler, WorkerContext, WorkerOptions,
 };
-use idempotent_runtime::{Disposition, dead_letter, idempotent, is_transient};
+use idempotent_runtime::{Disposition, dead_letter, idempotent, is_transient, needs_repair};
 use lettre::{Address, AsyncSmtpTransport, AsyncTransport as _, Message, Tokio1Executor};
 use serde::{Deserialize, Serialize};
 use sqlx::{PgPool, PgTransaction};
@@ -57,7 +72,15 @@ const CONCURRENT_MAILS: usize = 8;
 const TABLES: &str = "
     SELECT pg_advisory_xact_lock(1);
     CREATE TABLE IF NOT EXISTS payments (cents bigint NOT NULL);
-    CREATE TABLE IF NOT EXISTS dead_letters (hash bytea PRIMARY KEY, body bytea NOT NULL, error text NOT NULL)";
+    CREATE TABLE IF NOT EXISTS dead_letters (
+        hash         bytea PRIMARY KEY,
+        body         bytea NOT NULL,
+        error        text NOT NULL,
+        received_at  timestamptz NOT NULL DEFAULT now(),
+        needs_repair boolean NOT NULL
+    );
+    -- If the table exists without this column, fail now, and not when a letter has to be stored.
+    SELECT needs_repair FROM dead_letters LIMIT 0";
 
 #[derive(Deserialize)]
 struct Paid {
@@ -67,6 +90,7 @@ struct Paid {
 }
 
 /// The claim, the payment and the job commit together.
+// Before you deploy a copy, add a `consumer` with a name of your own.
 #[idempotent(key = "{event.id}", retention = "45d")]
 async fn record_payment(tx: &mut PgTransaction<'_>, event: &Paid) -> sqlx::Result<()> {
     sqlx::query("INSERT INTO payments (cents) VALUES ($1)").bind(event.cents).execute(&mut **tx).await?;
@@ -121,31 +145,36 @@ impl TaskHandler for SendReceipt {
 /// Answers 200 once the event is processed or stored as a dead letter.
 ///
 /// Check that your provider redelivers after any other status. If it does not, start from `examples/webhook`.
-async fn webhook(State(pool): State<PgPool>, body: Bytes) -> StatusCode {
+async fn webhook(State(pool): State<PgPool>, body: Bytes) -> Result<&'static str, StatusCode> {
     let Ok(result) = timeout(DATABASE_TIMEOUT, process_or_dead_letter(&pool, &body)).await else {
         eprintln!("the database timed out");
-        return StatusCode::SERVICE_UNAVAILABLE;
+        return Err(StatusCode::SERVICE_UNAVAILABLE);
     };
-    match result.inspect_err(|error| eprintln!("the event failed: {error}")) {
-        Ok(()) => StatusCode::OK,
-        Err(error) if is_transient(&error) => StatusCode::SERVICE_UNAVAILABLE,
-        Err(_) => StatusCode::INTERNAL_SERVER_ERROR,
-    }
+    result.map_err(|error| {
+        eprintln!("the event failed: {error}");
+        if is_transient(&error) { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::INTERNAL_SERVER_ERROR }
+    })
 }
 
-async fn process_or_dead_letter(pool: &PgPool, body: &[u8]) -> sqlx::Result<()> {
+async fn process_or_dead_letter(pool: &PgPool, body: &[u8]) -> sqlx::Result<&'static str> {
     let result = match Json::from_bytes(body) {
-        Ok(Json(event)) => record_payment(pool, &event).await.map(drop),
+        Ok(Json(event)) => record_payment(pool, &event).await,
         Err(error) => Err(dead_letter(error)),
     };
     match result {
+        Ok(outcome) => Ok(outcome.as_str()),
         Err(error) if Disposition::of(&error) == Disposition::DeadLetter => {
             eprintln!("dead letter: {:?}", error.to_string());
-            let insert = "INSERT INTO dead_letters VALUES (sha256($1), $1, $2) ON CONFLICT DO NOTHING";
-            let error = error.to_string().replace('\0', "\\0"); // PostgreSQL text cannot contain NUL.
-            sqlx::query(insert).bind(body).bind(error).execute(pool).await.map(drop)
+            // A repeated body can come to need a repair, but never ceases to.
+            let insert = "
+                INSERT INTO dead_letters (hash, body, error, needs_repair) VALUES (sha256($1), $1, $2, $3)
+                ON CONFLICT (hash) DO UPDATE SET error = excluded.error, needs_repair = excluded.needs_repair
+                WHERE NOT dead_letters.needs_repair";
+            let text = error.to_string().replace('\0', "\\0"); // PostgreSQL text cannot contain NUL.
+            sqlx::query(insert).bind(body).bind(text).bind(needs_repair(&error)).execute(pool).await?;
+            Ok("dead letter")
         }
-        result => result,
+        Err(error) => Err(error),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Runs the guide's mail program against PostgreSQL and a local SMTP stand-in.
 
 mod busy;
+mod letters;
 
 use std::io::Write as _;
 use std::net::TcpListener;
@@ -19,15 +20,22 @@ fn block<'a>(text: &'a str, language: &str) -> &'a str {
     text.split("```").find_map(|block| block.strip_prefix(language)).unwrap().trim_start()
 }
 
-/// Returns the statement that runs the dead letters again, from the program's first comment.
+/// Returns a statement from the program's first comment, by its first words.
+fn documented(start: &str) -> String {
+    let blocks = PROGRAM.split("```").filter_map(|block| block.strip_prefix("sql"));
+    blocks.map(|block| block.replace("//!", "").trim().to_owned()).find(|sql| sql.starts_with(start)).unwrap()
+}
+
+/// Returns the statement that runs the dead jobs again.
 fn redrive() -> AssertSqlSafe<String> {
-    AssertSqlSafe(block(PROGRAM, "sql").replace("//!", ""))
+    AssertSqlSafe(documented("SELECT id"))
 }
 
 #[test]
 fn the_guide_shows_this_programs_handler() {
     let handler = block(GUIDE, "rust,no_run");
-    assert!(handler.contains("async fn record_payment") && PROGRAM.contains(handler));
+    let code = |text: &str| text.split_inclusive('\n').filter(|line| !line.starts_with("// ")).collect::<String>();
+    assert!(handler.contains("async fn record_payment") && code(PROGRAM).contains(&code(handler)));
 }
 
 /// Returns the program, which has not started yet, and its address.
@@ -115,7 +123,7 @@ async fn a_crash_counts_as_an_attempt() {
     pool.execute("UPDATE graphile_worker._private_workers SET last_heartbeat_at = '2000-01-01'").await.unwrap();
     service.start_until("listening").await;
     wait_until(&pool, "SELECT locked_at IS NULL FROM graphile_worker.jobs").await;
-    assert_eq!(pool.fetch_all(redrive()).await.unwrap().len(), 1, "the job is not a dead letter");
+    assert_eq!(pool.fetch_all(redrive()).await.unwrap().len(), 1, "the job is not dead");
 }
 
 #[tokio::test]

@@ -1,0 +1,106 @@
+//! A dead letter can be run again, unless it needs a repair.
+
+use std::net::TcpListener;
+
+use servers::{Database, Proxy, Service};
+use sqlx::{AssertSqlSafe, Executor as _, PgPool, Row as _};
+
+use crate::{documented, program};
+
+/// Has a backslash and a letter outside ASCII, which the list of letters escapes.
+const EVENT: &str = r#"{"id": "é\/1", "email": "ada@example.com", "cents": 500}"#;
+const REFUSE_PAYMENTS: &str = "ALTER TABLE payments ADD CONSTRAINT refuse CHECK (false) NOT VALID";
+const ACCEPT_PAYMENTS: &str = "ALTER TABLE payments DROP CONSTRAINT refuse";
+
+/// The program behind a proxy, with a relay that never answers.
+struct Shop {
+    service: Service,
+    address: String,
+    proxy: Proxy,
+    pool: PgPool,
+    _relay: TcpListener,
+}
+
+impl Shop {
+    async fn start() -> Self {
+        let relay = TcpListener::bind("127.0.0.1:0").unwrap();
+        let database = Database::postgres().await;
+        let proxy = Proxy::start(database.direct_url()).await;
+        let (service, address) = program(&relay, &database);
+        let mut service = service.env("DATABASE_URL", proxy.url());
+        service.start_until("listening").await;
+        Self { service, address, proxy, pool: PgPool::connect(database.direct_url()).await.unwrap(), _relay: relay }
+    }
+
+    /// Restarts the program, so that it prepares its statements again.
+    async fn restart(&mut self) {
+        self.service.kill().await;
+        self.service.start_until("listening").await;
+    }
+
+    async fn answer(&self, body: &str) -> String {
+        let client = reqwest::Client::builder().no_proxy().build().unwrap();
+        let request = client.post(format!("http://{}/webhook", self.address)).body(body.to_owned());
+        request.send().await.unwrap().text().await.unwrap()
+    }
+
+    /// Returns the `needs_repair` of each letter.
+    async fn marks(&self) -> Vec<bool> {
+        let letters = self.pool.fetch_all(AssertSqlSafe(documented("SELECT hash"))).await.unwrap();
+        letters.iter().map(|letter| letter.get("needs_repair")).collect()
+    }
+
+    async fn delete_letter(&self, body: &str) {
+        let hash = sqlx::query_scalar("SELECT sha256($1)::text").bind(body.as_bytes());
+        let hash: String = hash.fetch_one(&self.pool).await.unwrap();
+        self.pool.execute(AssertSqlSafe(documented("DELETE").replace(r"\x…", &hash))).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_letter_is_run_again_after_a_fix() {
+    let shop = Shop::start().await;
+    shop.pool.execute(REFUSE_PAYMENTS).await.unwrap();
+    assert_eq!(shop.answer(EVENT).await, "dead letter");
+    let body = sqlx::query_scalar("SELECT convert_from(body, 'UTF8') FROM dead_letters");
+    let body: String = body.fetch_one(&shop.pool).await.unwrap();
+    assert_eq!(shop.answer("\0").await, "dead letter");
+    assert_eq!(shop.marks().await, [false, false]);
+
+    shop.pool.execute(ACCEPT_PAYMENTS).await.unwrap();
+    assert_eq!(shop.answer(&body).await, "processed");
+    shop.delete_letter(&body).await;
+    assert_eq!(shop.marks().await, [false]);
+    assert_eq!(shop.answer(EVENT).await, "duplicate");
+    assert_eq!(shop.pool.fetch_all("SELECT FROM payments").await.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn a_repeated_body_gains_the_mark_of_a_repair_and_never_loses_it() {
+    let mut shop = Shop::start().await;
+    shop.pool.execute(REFUSE_PAYMENTS).await.unwrap();
+    assert_eq!(shop.answer(EVENT).await, "dead letter");
+    assert_eq!(shop.marks().await, [false]);
+
+    let insert = "INSERT INTO payments (cents) VALUES ($1)";
+    shop.proxy.rewrite(insert, &format!("{:1$}", "ROLLBACK", insert.len()));
+    shop.restart().await;
+    assert_eq!(shop.answer(EVENT).await, "dead letter");
+    assert_eq!(shop.marks().await, [true]);
+
+    shop.proxy.reset();
+    shop.restart().await;
+    assert_eq!(shop.answer(EVENT).await, "dead letter");
+    shop.delete_letter(EVENT).await;
+    assert_eq!(shop.marks().await, [true]);
+}
+
+#[tokio::test]
+async fn a_table_that_cannot_mark_a_repair_stops_the_start() {
+    let mut shop = Shop::start().await;
+    shop.service.kill().await;
+    shop.pool.execute("ALTER TABLE dead_letters DROP needs_repair").await.unwrap();
+    shop.service.start();
+    assert!(!shop.service.wait().await.success());
+    assert!(shop.service.log().contains("needs_repair"));
+}

@@ -3,8 +3,11 @@
 use std::path::Path;
 use std::{env, fs, io};
 
-const REPLACEMENTS: [(&str, &str); 2] =
-    [("Sqlite", "MySql"), ("integer PRIMARY KEY AUTOINCREMENT", "bigint PRIMARY KEY AUTO_INCREMENT")];
+const REPLACEMENTS: [(&str, &str); 3] = [
+    ("Sqlite", "MySql"),
+    ("integer PRIMARY KEY AUTOINCREMENT", "bigint PRIMARY KEY AUTO_INCREMENT"),
+    ("PRAGMA journal_mode = WAL;", ""),
+];
 
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=src/main.rs");

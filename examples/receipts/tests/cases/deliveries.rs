@@ -1,9 +1,8 @@
 //! Only a delivery that commits sends mail, and a dead letter can be run again.
 
 use servers::eventually;
-use sqlx::{AssertSqlSafe, Row as _};
 
-use super::shop::{Relay, Shop, documented, event};
+use super::shop::{Letter, Relay, Shop, event};
 use crate::{FAIL, STALL, is_stalled};
 
 #[tokio::test]
@@ -47,12 +46,6 @@ async fn a_killed_delivery_sends_nothing() {
     shop.assert_done(&[1], &[1]).await;
 }
 
-/// Lists the id and the body of each dead letter, as the program's comment does.
-async fn letters(shop: &Shop) -> Vec<(i64, String)> {
-    let rows = sqlx::query(AssertSqlSafe(documented("SELECT"))).fetch_all(&shop.pool).await.unwrap();
-    rows.iter().map(|row| (row.get(0), row.get(3))).collect()
-}
-
 #[tokio::test]
 async fn a_dead_letter_is_fixed_and_run_again() {
     let shop = Shop::start(Relay::Accepts).await;
@@ -60,14 +53,14 @@ async fn a_dead_letter_is_fixed_and_run_again() {
     for _ in 0..2 {
         assert_eq!(shop.webhook.answer(&broken).await, "dead letter");
     }
-    let stored = letters(&shop).await;
-    assert_eq!(stored, [(1, broken.clone()), (2, broken)]);
+    let stored = shop.letters().await;
+    assert_eq!(stored, [1, 2].map(|id| Letter { id, needs_repair: false, body: broken.clone() }));
     shop.assert_done(&[], &[]).await;
 
     // Both letters and the provider's own resend are one event.
-    for ((id, body), answer) in stored.into_iter().zip(["processed", "duplicate"]) {
+    for (Letter { id, body, .. }, answer) in stored.into_iter().zip(["processed", "duplicate"]) {
         assert_eq!(shop.webhook.answer(body.replace(" à ", "@")).await, answer);
-        shop.execute(&documented("DELETE").replace("id = 1", &format!("id = {id}"))).await;
+        shop.delete_letter(id).await;
         assert_eq!(shop.count("dead_letters").await, 2 - id);
         shop.assert_done(&[1], &[1]).await;
     }

@@ -15,6 +15,15 @@ async fn an_invalid_setting_is_named_in_the_error() {
 }
 
 #[tokio::test]
+async fn a_table_that_cannot_mark_a_repair_stops_the_start() {
+    let mut shop = Shop::new(Relay::Accepts).await;
+    shop.execute("CREATE TABLE dead_letters (body longblob, error longtext)").await;
+    shop.service.start();
+    assert!(!shop.service.wait().await.success());
+    assert!(shop.service.log().contains("needs_repair"));
+}
+
+#[tokio::test]
 async fn sigterm_ends_the_process_once_the_relay_has_confirmed_its_mail() {
     let mut shop = Shop::start(Relay::Stalls).await;
     shop.webhook.pay(1).await;
@@ -37,6 +46,30 @@ async fn sigterm_ends_the_process_and_keeps_the_job_if_the_relay_hangs() {
     assert_eq!(shop.service.wait().await.code(), Some(1));
     assert_eq!(shop.service.count("the shutdown timed out"), 1);
     assert_eq!(shop.count("receipts WHERE queue = 'pending'").await, 1);
+}
+
+#[tokio::test]
+async fn shutdowns_under_a_backlog_resend_nothing_and_leave_no_job_leased() {
+    const SHUTDOWNS: usize = 40;
+    const BACKLOG: i64 = 100;
+    let mut shop = Shop::start(Relay::Accepts).await;
+    shop.service.terminate().await;
+
+    let mut amounts = Vec::new();
+    for _ in 0..SHUTDOWNS {
+        for _ in shop.count("receipts").await..BACKLOG {
+            let cents = amounts.last().unwrap_or(&0) + 1;
+            shop.execute(&format!("INSERT INTO receipts (email, cents) VALUES ('ada@example.com', {cents})")).await;
+            amounts.push(cents);
+        }
+        let sent = shop.relay.mails().len();
+        shop.service.start_until("listening").await;
+        shop.relay.wait_for_mails(sent + 1).await;
+        shop.service.terminate().await;
+        assert_eq!(shop.count("receipts WHERE attempt > 1").await, 0, "a job was taken, but not finished");
+    }
+    shop.service.start_until("listening").await;
+    shop.assert_done(&[], &amounts).await;
 }
 
 /// Delivers a payment as a provider does: again while the service is busy with another delivery of it.

@@ -5,7 +5,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
 
 use servers::{Database, Service, eventually, free_port, receive_mail};
-use sqlx::{AssertSqlSafe, Executor as _};
+use sqlx::{AssertSqlSafe, Executor as _, Row as _};
 
 use crate::{PROGRAM, Pool, new_database};
 
@@ -18,6 +18,13 @@ pub(crate) fn documented(verb: &str) -> String {
 /// Returns the body of a payment. Each has its own amount, which identifies its mail.
 pub(crate) fn event(cents: i64) -> String {
     format!(r#"{{"id": "evt_{cents}", "email": "ada@example.com", "cents": {cents}}}"#)
+}
+
+#[derive(Debug, PartialEq)]
+pub(crate) struct Letter {
+    pub(crate) id: i64,
+    pub(crate) needs_repair: bool,
+    pub(crate) body: String,
 }
 
 pub(crate) struct Shop {
@@ -54,6 +61,17 @@ impl Shop {
 
     pub(crate) async fn wait_for_count(&self, rows: &str, count: i64) {
         eventually(&format!("{rows} has {count} rows"), async || self.count(rows).await == count).await;
+    }
+
+    /// Lists the dead letters, as the program's comment does.
+    pub(crate) async fn letters(&self) -> Vec<Letter> {
+        let rows = sqlx::query(AssertSqlSafe(documented("SELECT"))).fetch_all(&self.pool).await.unwrap();
+        rows.iter().map(|row| Letter { id: row.get(0), needs_repair: row.get(2), body: row.get(4) }).collect()
+    }
+
+    /// Deletes a dead letter, as the program's comment does.
+    pub(crate) async fn delete_letter(&self, id: i64) {
+        self.execute(&documented("DELETE").replace("id = 1", &format!("id = {id}"))).await;
     }
 
     /// Waits until no job is left, and compares the amounts of all payments and all mails.

@@ -9,7 +9,6 @@ use std::fs;
 
 use servers::{Server, free_port};
 
-use self::package::Target;
 use self::reader::Reader;
 use crate::harness::fixture::{page, repository};
 use crate::harness::markdown::fenced_blocks;
@@ -58,12 +57,10 @@ async fn the_tutorial_ends_in_a_working_service() {
     assert_eq!(errors.matches(r"a\0b").count(), 2, "{errors}");
     reader.service.take().unwrap().terminate().await;
 
-    // After a rename, the service does not start, and prints the line that keeps its claims.
+    // The stated name outlasts a rename of the function.
     for file in ["src/events.rs", "src/webhook.rs"].map(|name| reader.directory.join(name)) {
         fs::write(&file, fs::read_to_string(&file).unwrap().replace("apply(", "book(")).unwrap();
     }
-    let program = reader.build(Target::Program).await;
-    // If it did start, the address would end it with another error.
-    let error = reader.shell(&format!("! LISTEN=invalid {program} 2>&1")).await;
-    assert!(error.contains(r#"consumer = "credits.apply""#), "{error}");
+    reader.enter("cargo run --quiet", "listening").await;
+    assert_eq!(reader.shell(signed).await, "duplicate 200\n");
 }

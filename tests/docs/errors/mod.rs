@@ -1,8 +1,27 @@
-//! The recipes of the errors page.
+//! The listings and the advice of the errors page.
+#![expect(clippy::duplicate_mod, reason = "`consumer.rs` is compiled for each database")]
+
+mod mariadb;
+mod postgres;
+mod queue;
+mod sqlite;
+
+use idempotent_runtime::{Disposition, dead_letter};
 
 use crate::harness::fixture::Fixture;
 
-include_page!("errors");
+include_page!("errors.1");
+
+#[idempotent(key = "{id}")]
+async fn record_payment(tx: &mut PgTransaction<'_>, id: &str, amount: &str) -> anyhow::Result<()> {
+    let cents: i64 = amount.parse().map_err(dead_letter)?;
+    sqlx::query("INSERT INTO payments (cents) VALUES ($1)").bind(cents).execute(&mut **tx).await?;
+    Ok(())
+}
+
+async fn on_message(pool: &PgPool, id: &str, amount: &str) -> Result<(), Disposition> {
+    record_payment(pool, id, amount).await.map(drop).map_err(|error| Disposition::of(error.as_ref()))
+}
 
 fn needs_attention(error: &anyhow::Error) -> bool {
     !idempotent_runtime::is_transient(error.as_ref())
@@ -11,10 +30,10 @@ fn needs_attention(error: &anyhow::Error) -> bool {
 #[tokio::test]
 async fn a_bad_message_is_dead_lettered_and_a_bad_deploy_is_retried() {
     let db = Fixture::new().await;
-    assert_eq!(on_message(&db.app, "1", "500").await, "acknowledge");
-    assert_eq!(on_message(&db.app, "2", "five").await, "move to the dead-letter queue");
+    assert_eq!(on_message(&db.app, "1", "500").await, Ok(()));
+    assert_eq!(on_message(&db.app, "2", "five").await, Err(Disposition::DeadLetter));
     db.execute("DROP TABLE payments").await;
-    assert_eq!(on_message(&db.app, "3", "500").await, "redeliver after a backoff");
+    assert_eq!(on_message(&db.app, "3", "500").await, Err(Disposition::Retry));
 }
 
 #[tokio::test]
@@ -27,12 +46,12 @@ async fn a_column_that_is_not_yet_widened_gives_dead_letters_that_can_be_redeliv
         db.execute("CREATE TABLE payments (cents bigint); GRANT INSERT ON payments TO app").await;
         db.execute(&format!("ALTER TABLE payments {before}")).await;
         for id in ["1", "2"] {
-            assert_eq!(on_message(&db.app, id, "500").await, "move to the dead-letter queue", "{before}");
+            assert_eq!(on_message(&db.app, id, "500").await, Err(Disposition::DeadLetter), "{before}");
         }
 
         db.execute(&format!("ALTER TABLE payments {migration}")).await;
         for id in ["1", "2", "1", "2"] {
-            assert_eq!(on_message(&db.app, id, "500").await, "acknowledge", "{migration}");
+            assert_eq!(on_message(&db.app, id, "500").await, Ok(()), "{migration}");
         }
         assert_eq!(db.count("payments").await, 2);
     }

@@ -1,0 +1,162 @@
+//! The page's consumer. It is compiled once for each database, whose module has the outages.
+
+use std::future::pending;
+use std::io;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::try_join_all;
+use idempotent_runtime::{Outcome, dead_letter, migrate};
+use metrics_util::debugging::{DebugValue, DebuggingRecorder};
+use servers::eventually;
+use sqlx::{AssertSqlSafe, Executor as _};
+
+use super::{Db, new_database};
+use crate::errors::queue::{Body, Message, Queue};
+
+include_page!("errors.0");
+
+type PgPool = sqlx::Pool<Db>;
+
+const MAX_ATTEMPTS: u32 = 3;
+const PAUSE: Duration = Duration::from_millis(10);
+/// Only a call that hangs reaches this, through [`skip_to_the_timeout`].
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Moves the runtime's clock forward, and leaves it running.
+fn skip_to_the_timeout() {
+    tokio::time::pause();
+    // The clock moves in the first poll, after which `advance` only yields.
+    tokio::time::advance(TIMEOUT).now_or_never();
+    tokio::time::resume();
+}
+
+async fn handle(pool: &PgPool, message: &Message) -> anyhow::Result<Outcome<()>> {
+    let Message { id, body, .. } = *message;
+    let delivery = deliver(pool, &Claim::new("shop", id)?, async |tx| {
+        tx.execute(AssertSqlSafe(format!("INSERT INTO effects VALUES ({id})"))).await?;
+        match body {
+            Body::Succeeds => Ok(()),
+            Body::Rejects => Err(dead_letter("invalid")),
+            Body::MissesAFile => Err(io::Error::from(io::ErrorKind::NotFound).into()),
+            Body::Commits => tx.execute("COMMIT").await.map(drop),
+            Body::Hangs => {
+                skip_to_the_timeout();
+                pending().await
+            }
+        }
+    })
+    .await;
+    Ok(delivery?)
+}
+
+pub(super) async fn create_tables(url: &str) -> PgPool {
+    let owner = PgPool::connect(url).await.unwrap();
+    migrate(&owner).await.unwrap();
+    owner.execute("CREATE TABLE effects (id bigint)").await.unwrap();
+    owner
+}
+
+async fn effects(pool: &PgPool) -> Vec<i64> {
+    sqlx::query_scalar("SELECT id FROM effects ORDER BY id").fetch_all(pool).await.unwrap()
+}
+
+/// Waits until the probe has failed often enough to have used up a message's attempts.
+async fn wait_for_failed_probes(recorder: &DebuggingRecorder, queue: &Queue) {
+    let mut failures = 0;
+    eventually("the probe keeps failing", async || {
+        assert_eq!(queue.state().dead_letters, []);
+        // A snapshot resets the counters.
+        for (key, _, _, value) in recorder.snapshotter().snapshot().into_vec() {
+            let has = |value| key.key().labels().any(|label| label.value() == value);
+            if let DebugValue::Counter(count) = value
+                && has("probe")
+                && has("failed")
+            {
+                failures += count;
+            }
+        }
+        failures >= MAX_ATTEMPTS.into()
+    })
+    .await;
+}
+
+/// Consumes good and bad messages through an outage, which `begin` and `end` cause and end.
+pub(super) async fn assert_survives<T>(pool: &PgPool, begin: impl Future<Output = T>, end: impl AsyncFnOnce(T)) {
+    pool.execute("DELETE FROM effects; DELETE FROM processed_messages").await.unwrap();
+    let queue = Queue::default();
+    // The failure makes sure that the probe has run before.
+    queue.send(&[Body::Succeeds, Body::Rejects]);
+    consume(pool, &queue).await.unwrap();
+    assert_eq!(std::mem::take(&mut queue.state().dead_letters), [(Body::Rejects, 1)]);
+
+    let recorder = DebuggingRecorder::new();
+    let _counting = metrics::set_default_local_recorder(&recorder);
+    let outage = begin.await;
+    queue.send(&[Body::Succeeds, Body::Succeeds, Body::MissesAFile, Body::Succeeds, Body::Hangs, Body::Succeeds]);
+    let (result, ()) = tokio::join!(consume(pool, &queue), async {
+        wait_for_failed_probes(&recorder, &queue).await;
+        end(outage).await;
+    });
+    result.unwrap();
+
+    assert_eq!(queue.state().dead_letters, [(Body::MissesAFile, MAX_ATTEMPTS), (Body::Hangs, MAX_ATTEMPTS)]);
+    assert_eq!(effects(pool).await, [0, 2, 3, 5, 7]);
+}
+
+#[tokio::test]
+async fn a_message_that_needs_a_repair_is_stored_once_the_store_is_back_and_never_redelivered() {
+    let database = new_database().await;
+    let pool = create_tables(database.url()).await;
+    let queue = Queue::default();
+    queue.state().store_failures = 2 * MAX_ATTEMPTS;
+    queue.send(&[Body::Commits, Body::Succeeds]);
+
+    // A service spawns its consumer.
+    let queue = tokio::spawn(async move { consume(&pool, &queue).await.map(|()| queue) }).await.unwrap().unwrap();
+    let state = queue.state();
+    assert_eq!(state.repairs, [(Body::Commits, 1)]);
+    assert_eq!(state.failures, 0);
+}
+
+#[tokio::test]
+async fn an_outage_costs_one_message_an_attempt_for_each_worker() {
+    for (workers, survivors) in [(MAX_ATTEMPTS - 1, vec![0]), (MAX_ATTEMPTS, vec![])] {
+        let database = new_database().await;
+        let pool = create_tables(database.url()).await;
+        pool.execute("ALTER TABLE processed_messages RENAME TO hidden").await.unwrap();
+        let queue = Queue::default();
+        queue.send(&[Body::Succeeds]);
+
+        let (results, ()) = tokio::join!(try_join_all((0..workers).map(|_| consume(&pool, &queue))), async {
+            eventually("every worker has failed", async || queue.state().failures == workers).await;
+            pool.execute("ALTER TABLE hidden RENAME TO processed_messages").await.unwrap();
+        });
+        results.unwrap();
+        assert_eq!(effects(&pool).await, survivors);
+    }
+}
+
+#[tokio::test]
+async fn concurrent_probes_succeed_and_leave_one_row() {
+    let database = new_database().await;
+    let pool = create_tables(database.url()).await;
+    try_join_all((0..20).map(|_| probe(&pool))).await.unwrap();
+    migrate(&pool).await.expect("the probe's claim does not stop the next start");
+
+    let count = "SELECT (SELECT count(*) FROM processed_messages WHERE consumer = 'probe')
+        + (SELECT count(*) FROM processed_messages_positions WHERE consumer = 'probe')";
+    assert_eq!(sqlx::query_scalar::<_, i64>(count).fetch_one(&pool).await.unwrap(), 1);
+}
+
+#[tokio::test]
+async fn a_probe_that_hangs_times_out() {
+    let database = new_database().await;
+    let pool = create_tables(database.url()).await;
+    let hanging = pool.options().clone().after_connect(|_, _| {
+        skip_to_the_timeout();
+        Box::pin(pending())
+    });
+    let hanging = hanging.acquire_timeout(2 * TIMEOUT).connect_lazy(database.url()).unwrap();
+    assert!(probe(&hanging).await.unwrap_err().is::<tokio::time::error::Elapsed>());
+}

@@ -3,9 +3,10 @@ groups:
   - name: idempotent
     rules:
       # The first three alerts assume steady traffic. At a few messages an hour, even total failure alerts briefly or never.
+      # They leave out the guide's probe, which runs only after a failure.
       - alert: MessagesFail
         expr: |
-          sum by (consumer) (rate(idempotent_messages_total{outcome=~"failed|cancelled"}[5m]))
+          sum by (consumer) (rate(idempotent_messages_total{consumer!="probe", outcome=~"failed|cancelled"}[5m]))
             / sum by (consumer) (rate(idempotent_messages_total[5m])) > 0.1
         for: 5m
         annotations:
@@ -18,7 +19,7 @@ groups:
 
       - alert: DuplicatesRise
         expr: |
-          sum by (consumer, sender) (rate(idempotent_messages_total{outcome=~"duplicate|replayed"}[5m]))
+          sum by (consumer, sender) (rate(idempotent_messages_total{consumer!="probe", outcome=~"duplicate|replayed"}[5m]))
             / sum by (consumer, sender) (rate(idempotent_messages_total[5m])) > 0.5
         for: 15m
         annotations:
@@ -32,7 +33,7 @@ groups:
 
       - alert: ConsumerSilent
         expr: |
-          sum by (consumer) (increase(idempotent_messages_total[30m] offset 1w)) > 10
+          sum by (consumer) (increase(idempotent_messages_total{consumer!="probe"}[30m] offset 1w)) > 10
             unless sum by (consumer) (increase(idempotent_messages_total[30m])) > 0
         for: 10m
         annotations:
@@ -42,6 +43,19 @@ groups:
             group `processed_messages` by consumer, and see whether another name's `processed_at` starts where this
             one's ends. In that case, copy its claims to the new name, or redelivered messages will be processed again.
           runbook_url: idempotent-runtime/src/guide/runbook.md#a-handler-was-renamed
+
+      # A paused consumer fails no messages, so `MessagesFail` misses its outage.
+      - alert: ConsumerPaused
+        expr: |
+          sum by (job, instance) (increase(idempotent_messages_total{consumer="probe", outcome=~"failed|cancelled"}[2m])) > 0
+            unless sum by (job, instance) (increase(idempotent_messages_total{consumer="probe", outcome!~"failed|cancelled"}[2m])) > 0
+        for: 5m
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.instance }} receives no messages, because its probe keeps failing"
+          description: >-
+            Find the probe's error in the service's log, and fix the database or the account. The consumer then continues
+            by itself.
+          runbook_url: idempotent-runtime/src/guide/errors.md#retry-or-dead-letter
 
       # Without `purge_every`, Prometheus misses each process's first purge, so a job that purges once never counts.
       # This can also fire for a service that purges less than twice a day.

@@ -129,3 +129,50 @@ tests:
         eval_time: 2d3h
         exp_samples:
           - { labels: 'ALERTS{alertname="NobodyPurges", alertstate="firing", job="stops"}', value: 1 }
+
+  - name: No alert fires for probes after each of many failed messages, whether they run or are duplicates
+    interval: 1m
+    input_series:
+      - { series: 'idempotent_messages_total{consumer="pay", outcome="processed"}', values: 0+100x60 }
+      - { series: 'idempotent_messages_total{consumer="pay", outcome="failed"}', values: 0+5x60 }
+      - { series: 'idempotent_messages_total{consumer="probe", outcome="processed"}', values: 0+1x60 }
+      - { series: 'idempotent_messages_total{consumer="probe", outcome="duplicate"}', values: 0+4x60 }
+    promql_expr_test:
+      - expr: max_over_time(ALERTS{alertstate="firing"}[1h])
+        eval_time: 1h
+        exp_samples: []
+
+  - name: No alert fires for the probes of a three-minute outage
+    interval: 1m
+    input_series:
+      - { series: 'idempotent_messages_total{consumer="probe", outcome="failed"}', values: _x8 60 120 180x20 }
+      - { series: 'idempotent_messages_total{consumer="probe", outcome="processed"}', values: _x8 0 0 1x20 }
+    promql_expr_test:
+      - expr: max_over_time(ALERTS{alertstate="firing"}[30m])
+        eval_time: 30m
+        exp_samples: []
+
+  - name: The probe is not reported as silent a week after an outage
+    interval: 15m
+    input_series:
+      - { series: 'idempotent_messages_total{consumer="probe", outcome="failed"}', values: 0x3 180x680 }
+      - { series: 'idempotent_purges_total{}', values: 0+1x684 }
+    promql_expr_test:
+      - expr: max_over_time(ALERTS{alertstate="firing"}[3h])
+        eval_time: 7d3h
+        exp_samples: []
+
+  - name: A longer pause is reported for its instance until a probe succeeds, also if each probe takes a minute
+    interval: 1m
+    input_series:
+      - { series: 'idempotent_messages_total{instance="a", consumer="probe", outcome="failed"}', values: 0+1x20 20x9 }
+      - { series: 'idempotent_messages_total{instance="a", consumer="probe", outcome="processed"}', values: 0x20 1x9 }
+      - { series: 'idempotent_messages_total{instance="b", consumer="probe", outcome="processed"}', values: 0+1x30 }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - { labels: 'ALERTS{alertname="ConsumerPaused", alertstate="firing", instance="a"}', value: 1 }
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples: []

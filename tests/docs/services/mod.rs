@@ -1,5 +1,6 @@
 //! Handlers that pass a key to another service.
 
+mod publish;
 mod refill;
 mod refusal;
 
@@ -15,7 +16,7 @@ use tokio::sync::RwLock;
 
 use crate::harness::fixture::{Fixture, delete_claim, recipe};
 
-include_page!("services");
+include_page!("services.1");
 
 const DECLINED: &str = "declined";
 

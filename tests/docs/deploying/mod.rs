@@ -1,4 +1,4 @@
-//! The page on deploying: the tables, accounts, poolers and partitions.
+//! The page on deploying: the tables, accounts, poolers, serverless functions and partitions.
 
 mod default_privileges;
 mod partition_access;
@@ -6,6 +6,7 @@ pub(crate) mod partitions;
 mod pgbouncer;
 mod same_name;
 pub(crate) mod search_path;
+mod serverless;
 
 use sqlx::SqlStr;
 use sqlx::migrate::{Migration, MigrationType, Migrator};

@@ -2,10 +2,11 @@
 
 mod conversion;
 mod own_check;
-mod positions;
+pub(crate) mod positions;
 mod rollback;
 mod stored_event;
 mod stored_failures;
+mod wrong_schema;
 
 use std::assert_matches;
 

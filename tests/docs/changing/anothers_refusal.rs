@@ -10,7 +10,7 @@ use idempotent_runtime::{Claim, Outcome, deliver, join};
 use sqlx::{AssertSqlSafe, Executor as _, PgTransaction};
 
 use crate::harness::fixture::{Fixture, recipe};
-use crate::runbook::listings::{delete_claim, store_claim};
+use crate::runbook::listings::{Repair, store_claim};
 
 const CHARGE: &str = "shop.fulfil";
 const RECEIPT: &str = "shop.receipt";
@@ -97,10 +97,14 @@ impl Shop {
     }
 
     /// Undoes all that the payment wrote, but deletes only the claims of `consumers`.
-    async fn rerun(&self, payment: Payment, consumers: &[&str]) {
+    async fn rerun(&self, payment: Payment, consumers: &[&'static str]) {
         self.store_claims(payment, &[CHARGE, RECEIPT]).await;
-        let deletes: String = consumers.iter().map(|consumer| delete_claim(consumer, "", payment.id)).collect();
-        self.db.execute(&format!("DELETE FROM effects WHERE payment = '{}'; {deletes}", payment.id)).await;
+        let mut repair = Repair::begin(&self.db.app).await;
+        for consumer in consumers {
+            repair.delete_claim(consumer, &claim(consumer, payment)).await.unwrap();
+        }
+        repair.execute(&format!("DELETE FROM effects WHERE payment = '{}'", payment.id)).await;
+        repair.commit().await;
         self.send_to_new_version(payment).await;
     }
 

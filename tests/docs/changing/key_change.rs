@@ -30,15 +30,16 @@ async fn claiming_both_keys_lets_old_and_new_instances_run_together() {
 async fn a_message_runs_again_only_once_both_claims_are_deleted() {
     let db = Fixture::new().await;
     let event = OrderPaid { source: "web".to_owned(), id: "evt_1".to_owned(), cents: 500 };
-    let delete = async |consumer, sender, key| db.execute(&delete_claim(consumer, sender, key)).await;
+    let old_claim = claim("billing.orders", "evt_1").sender("web");
+    let new_claim = claim("billing.orders-v2", ("web", "evt_1"));
     order_paid(&db.app, &event).await.unwrap();
 
-    delete("billing.orders", "web", "evt_1").await;
+    delete_claim(&db.app, "billing.orders", &old_claim).await.unwrap();
     assert_eq!(order_paid(&db.app, &event).await.unwrap(), Outcome::Duplicate);
-    delete("billing.orders-v2", "", "web:evt_1").await;
+    delete_claim(&db.app, "billing.orders-v2", &new_claim).await.unwrap();
     assert_eq!(order_paid(&db.app, &event).await.unwrap(), Outcome::Processed(PROCESSED));
 
-    delete("billing.orders-v2", "", "web:evt_1").await;
+    delete_claim(&db.app, "billing.orders-v2", &new_claim).await.unwrap();
     assert_eq!(order_paid(&db.app, &event).await.unwrap(), Outcome::Processed(Outcome::Duplicate));
 }
 

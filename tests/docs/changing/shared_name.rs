@@ -4,7 +4,7 @@ use idempotent_runtime::{Claim, Database, migrate};
 use sqlx::{Executor, MySql, Pool, Postgres, Sqlite};
 
 use super::{Recipes, claim, execute, run};
-use crate::harness::fixture::recipe;
+use crate::adopting::positions;
 
 const SHARED: &str = "shop.fulfil";
 
@@ -42,12 +42,7 @@ where
     execute(&pool, &Recipes::read().delete_positions).await;
     for (consumer, applied) in HANDLERS {
         processed(&pool, keyed, consumer, applied).await;
-        for id in applied {
-            let store_position = recipe("adopting", "Positions", 0)
-                .replace("ledger.book", consumer)
-                .replace("ledgers", &format!("(SELECT {id} AS id, 1 AS version) AS applied"));
-            execute(&pool, &store_position).await;
-        }
+        positions::import(&pool, applied.iter().map(|&id| keyless(consumer, id))).await.unwrap();
     }
 
     for message in [keyed, keyless] {

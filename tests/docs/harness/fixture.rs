@@ -62,9 +62,9 @@ pub(crate) fn copy_to_billing(consumer: &str) -> String {
     recipe("runbook", "New tables hide the old ones", 1).replace("billing.credit", consumer)
 }
 
-/// The runbook's statement that deletes the claim of the key `evt_123`, for this consumer and sender.
+/// A statement that deletes the claim of the key `evt_123`, for this consumer and sender.
 pub(crate) fn delete_claim(consumer: &str, sender: &str) -> String {
-    recipe("runbook", "Rerun a message", 0).replace("billing.grant_credit", consumer).replace("stripe", sender)
+    format!("DELETE FROM processed_messages WHERE consumer = '{consumer}' AND sender = '{sender}' AND key = 'evt_123'")
 }
 
 /// Replaces the account in `url` with `app`, which has the same password.

@@ -45,10 +45,9 @@ impl Console {
         self.connection.backend_name() == "SQLite"
     }
 
-    /// Returns the number of rows that changed.
-    pub(super) async fn execute(&mut self, sql: &str) -> anyhow::Result<u64> {
+    pub(super) async fn execute(&mut self, sql: &str) -> anyhow::Result<()> {
         let result = sqlx::raw_sql(AssertSqlSafe(sql)).execute(&mut self.connection).await;
-        Ok(result.with_context(|| sql.to_owned())?.rows_affected())
+        result.map(drop).with_context(|| sql.to_owned())
     }
 
     pub(super) async fn number(&mut self, query: &str) -> anyhow::Result<Option<i64>> {
@@ -73,7 +72,7 @@ impl Console {
         } else {
             format!("expires_at - INTERVAL '{days}' DAY")
         };
-        self.execute(&format!("UPDATE processed_messages SET expires_at = {earlier}")).await.map(drop)
+        self.execute(&format!("UPDATE processed_messages SET expires_at = {earlier}")).await
     }
 
     pub(super) async fn empty_tables(&mut self) {

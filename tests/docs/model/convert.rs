@@ -5,7 +5,7 @@ use std::mem;
 use anyhow::Result;
 
 use super::message::{Arrival, Message};
-use super::program::{Entity, Handler, Rule};
+use super::program::{Handler, Rule};
 use super::records::{Records, find_damage};
 use super::repair::{Way, repair};
 use super::scenario::{Change, Conversion, Scenario};
@@ -146,18 +146,13 @@ async fn rebuild(world: &mut World<'_>, old: Option<Handler>, new: &Handler) -> 
 
     let applied = find_applied(world, new).await?;
     if rebuilds_claims && new.key.is_some() && world.takes(Step::ImportClaims) {
-        for message in &applied {
-            if world.can_come_back(message) {
-                world.service.import(&new.key_claim(message, 0).unwrap()).await?;
-            }
-        }
+        let repeatable = applied.iter().filter(|message| world.can_come_back(message));
+        world.service.import(repeatable.map(|message| new.key_claim(message, 0).unwrap()).collect()).await?;
     }
     if rebuilds_positions && new.sequence.is_some() && world.takes(Step::StorePositions) {
-        for message in &applied {
-            if !applied.iter().any(|other| other.has_order_of(message) && other.version > message.version) {
-                store_position(world, new, message).await?;
-            }
-        }
+        let is_last = |it: &Message| !applied.iter().any(|other| other.has_order_of(it) && other.version > it.version);
+        let last = applied.iter().filter(|message| is_last(message));
+        world.service.import(last.map(|message| new.position_claim(message).unwrap()).collect()).await?;
     }
     Ok(())
 }
@@ -174,17 +169,4 @@ async fn find_applied<'a>(world: &mut World<'a>, handler: &Handler) -> Result<Ve
         })
     });
     Ok(applied)
-}
-
-/// Takes either of the two ways that the page on adopting has. Its statement is only for ids that are integers.
-async fn store_position(world: &mut World<'_>, handler: &Handler, last: &Message) -> Result<()> {
-    let (sequence, claim) = (handler.sequence.unwrap(), handler.position_claim(last).unwrap());
-    if sequence.entity != Entity::Order || world.rng.bool() {
-        return Ok(world.service.import(&claim).await?);
-    }
-    let ledgers = format!("(SELECT {} AS id, {} AS version) AS ledgers", last.order, sequence.stored_number(last));
-    let sql = recipe("adopting", "Positions", 0)
-        .replace("'ledger.book', ''", &format!("'{}', '{}'", handler.consumer, claim.stored_sender()?))
-        .replace("ledgers", &ledgers);
-    world.console.execute(&sql).await.map(drop)
 }

@@ -6,12 +6,14 @@
 //! | Files | Job |
 //! |---|---|
 //! | `message`, `program`, `scenario` | What a seed picks |
-//! | `service`, `console`, `world` | The handlers on the real library, the operator's connection, and the queue |
+//! | `service`, `world` | The handlers on the real library, and the queue |
+//! | `console`, `command` | The operator's connection, and a repair's transaction |
 //! | `records`, `convert`, `repair`, `step` | What the operator sees and does |
 //! | `oracle` | What must hold in the end. It knows nothing of the steps or the library's tables. |
 //!
 //! For a longer run, set `MODEL_ROUNDS` to the number of times that each database gets every scenario.
 
+mod command;
 mod console;
 mod convert;
 mod message;
@@ -28,7 +30,7 @@ use std::collections::BTreeSet;
 use std::env;
 
 use fastrand::Rng;
-use servers::Database;
+use servers::{Database, Server};
 
 use self::console::Console;
 use self::scenario::{Change, SCENARIOS, Scenario};
@@ -36,8 +38,8 @@ use self::service::Service;
 use self::step::{STEPS, Step};
 use self::world::World;
 
-/// One for each database.
-const LANES: usize = 3;
+/// One for each database, and one for PgBouncer.
+const LANES: usize = 4;
 
 /// How many histories of one scenario are tried for a step. Unless the model has changed, the first one needs it.
 const SEARCH_LIMIT: usize = 200;
@@ -69,8 +71,10 @@ async fn run(service: &Service, console: &mut Console, seed: usize, omitted: Opt
 }
 
 /// Runs the histories that need each step, and every scenario with the seeds of this database's own `lane`.
-async fn check(database: Database, lane: usize) {
-    let (service, mut console) = (Service::start(&database).await, Console::open(&database).await);
+///
+/// The service and its command connect to `url`.
+async fn check(database: &Database, url: &str, lane: usize) {
+    let (service, mut console) = (Service::start(url).await, Console::open(database).await);
     let rounds = env::var("MODEL_ROUNDS").map_or(1, |rounds| rounds.parse().unwrap());
     let mut seeds: BTreeSet<_> = STEPS.iter().map(|&(_, seed)| seed).collect();
     for round in 0..rounds {
@@ -85,17 +89,27 @@ async fn check(database: Database, lane: usize) {
 
 #[tokio::test]
 async fn the_steps_leave_every_effect_once_and_in_order_on_sqlite() {
-    check(Database::sqlite().await, 0).await;
+    let database = Database::sqlite().await;
+    check(&database, database.url(), 0).await;
 }
 
 #[tokio::test]
 async fn the_steps_leave_every_effect_once_and_in_order_on_postgres() {
-    check(Database::postgres().await, 1).await;
+    let database = Database::postgres().await;
+    check(&database, database.url(), 1).await;
 }
 
 #[tokio::test]
 async fn the_steps_leave_every_effect_once_and_in_order_on_mariadb() {
-    check(Database::mariadb().await, 2).await;
+    let database = Database::mariadb().await;
+    check(&database, database.url(), 2).await;
+}
+
+#[tokio::test]
+async fn the_steps_leave_every_effect_once_and_in_order_behind_pgbouncer() {
+    let database = Database::postgres().await;
+    let bouncer = Server::pgbouncer(&database).await;
+    check(&database, bouncer.url(), 3).await;
 }
 
 /// Only the oracle's findings count, and no error that would have warned the operator.
@@ -104,7 +118,7 @@ async fn the_steps_leave_every_effect_once_and_in_order_on_mariadb() {
 #[tokio::test]
 async fn leaving_out_any_step_spoils_a_history() {
     let database = Database::sqlite().await;
-    let (service, mut console) = (Service::start(&database).await, Console::open(&database).await);
+    let (service, mut console) = (Service::start(database.url()).await, Console::open(&database).await);
     'steps: for &(step, first_seed) in STEPS {
         for seed in (first_seed..).step_by(SCENARIOS.len()).take(SEARCH_LIMIT) {
             if run(&service, &mut console, seed, Some(step)).await.faults.is_ok_and(|faults| !faults.is_empty()) {

@@ -6,7 +6,7 @@ use super::console::Effect;
 use super::message::Message;
 use super::program::{Handler, Role};
 use super::world::{Status, World};
-use crate::runbook::listings::Position;
+use crate::runbook::listings::position_query;
 
 /// The service's table at one moment.
 pub(super) struct Records {
@@ -73,7 +73,5 @@ async fn is_behind_a_position(world: &mut World<'_>, message: &Message) -> Resul
 
 pub(super) async fn look_up_position(world: &mut World<'_>, handler: &Handler, of: &Message) -> Result<Option<i64>> {
     let claim = handler.position_claim(of).expect("the handler has a sequence");
-    let position =
-        Position { consumer: handler.consumer, sender: claim.stored_sender()?, entity: claim.stored_entity()? };
-    world.console.number(&position.look_up()).await
+    world.console.number(&position_query(handler.consumer, claim.stored_sender()?, claim.stored_entity()?)).await
 }

@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use fastrand::Rng;
 
+use super::command::Command;
 use super::message::{Arrival, Message};
 use super::program::{Handler, Role};
 use super::records::{Records, find_damage, look_up_position};
@@ -10,7 +11,6 @@ use super::scenario::Change;
 use super::service::{Body, insert_effect};
 use super::step::Step;
 use super::world::{Status, World};
-use crate::runbook::listings::{Position, delete_claim};
 
 /// The repair that the operator would like to make.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -36,13 +36,18 @@ pub(super) async fn repair<'a>(world: &mut World<'a>, messages: &[&'a Message], 
     let mut remaining = messages.to_vec();
     while let Some(&first) = remaining.first() {
         let handlers = world.program.handlers_of(first);
-        let mut operator = Operator { world, handlers };
-        if operator.handlers.iter().any(|handler| handler.sequence.is_some()) {
+        let mut operator = Operator { world, handlers, transaction: None };
+        let result = if operator.handlers.iter().any(|handler| handler.sequence.is_some()) {
             let of_entity: Vec<_> = remaining.extract_if(.., |other| operator.shares_entity(first, other)).collect();
-            Box::pin(operator.repair_entity(&of_entity, way)).await?;
+            Box::pin(operator.repair_entity(&of_entity, way)).await
         } else {
-            Box::pin(operator.repair_one(remaining.remove(0), way)).await?;
+            Box::pin(operator.repair_one(remaining.remove(0), way)).await
+        };
+        // Only a failure leaves a transaction open.
+        if let Some(transaction) = operator.transaction {
+            transaction.roll_back().await;
         }
+        result?;
     }
     Ok(())
 }
@@ -59,11 +64,12 @@ struct Plan<'a> {
 struct Operator<'w, 'a> {
     world: &'w mut World<'a>,
     handlers: Vec<Handler>,
+    transaction: Option<Command>,
 }
 
 impl<'a> Operator<'_, 'a> {
-    /// "Settle a message" or "Rerun a message". Without `replay`, both begin alike, so the cases that forbid a rerun are
-    /// checked only once, after the claims are stored.
+    /// "Settle a message" or "Rerun a message". Without `replay`, both begin by storing the missing claims, so the cases
+    /// that forbid a rerun are checked only once, after that.
     async fn repair_one(&mut self, message: &'a Message, way: Way) -> Result<()> {
         self.store_claims(message, way).await?;
         let records = Records::read(self.world).await?;
@@ -71,34 +77,49 @@ impl<'a> Operator<'_, 'a> {
         self.let_traffic_in(message).await?;
 
         if way == Way::Settle || self.must_settle(message, &handlers) {
-            return self.correct_effects(&records, message).await;
+            self.correct_effects(&records, message).await?;
+            return self.commit(message).await;
         }
         self.undo(&records, message, &handlers).await?;
+        self.commit(message).await?;
         self.deliver(message, &handlers).await
     }
 
     /// "With a sequence".
     async fn repair_entity(&mut self, damaged: &[&'a Message], way: Way) -> Result<()> {
+        // Step 2.
+        let mut positions = Vec::new();
+        for handler in self.handlers.iter().filter(|handler| handler.sequence.is_some()) {
+            positions.push((*handler, look_up_position(self.world, handler, damaged[0]).await?));
+        }
         let records = Records::read(self.world).await?;
         let Plan { to_settle, to_rerun, handlers } = self.plan(&records, damaged, way);
 
         // Step 3.
         for &message in &to_settle {
             self.store_claims(message, Way::Settle).await?;
-            self.correct_effects(&records, message).await?;
         }
         for &message in &to_rerun {
             self.store_claims(message, Way::Rerun).await?;
+        }
+        for &message in &to_settle {
+            self.correct_effects(&records, message).await?;
+        }
+        for &message in &to_rerun {
             self.undo(&records, message, &handlers).await?;
         }
-
-        // Step 4.
-        for handler in self.handlers.clone() {
+        for (handler, from) in positions {
             let first_to_rerun = to_rerun.first().filter(|_| handlers.contains(&handler));
-            self.move_position(&handler, to_settle.last().copied(), first_to_rerun.copied()).await?;
+            self.set_position(&handler, from, to_settle.last().copied(), first_to_rerun.copied()).await?;
         }
+        self.commit(damaged[0]).await?;
 
-        // Step 5.
+        // Step 4. Not every settled message can be delivered again.
+        for message in to_settle {
+            if self.world.rng.bool() {
+                self.world.call(message, Role::Outer, Body::Works).await?;
+            }
+        }
         for message in to_rerun {
             self.deliver(message, &handlers).await?;
         }
@@ -149,24 +170,31 @@ impl<'a> Operator<'_, 'a> {
         is_expired || (has_called && self.world.takes(Step::SettleInstead))
     }
 
+    /// For a rerun, leaves out the claims that must exist.
     async fn store_claims(&mut self, message: &'a Message, way: Way) -> Result<()> {
         let step = if way == Way::Settle { Step::StoreClaimsToSettle } else { Step::StoreClaimsToRerun };
         for handler in self.handlers.clone() {
             let Some(claim) = handler.key_claim(message, 0) else { continue };
             self.let_traffic_in(message).await?;
-            if self.world.takes(step) && self.world.service.store_claim(claim).await?.is_processed() {
-                self.expect_no_claim(message, handler.role).await?;
+            if !self.world.takes(step) || (way == Way::Rerun && !self.may_lack_claim(message, handler.role).await?) {
+                continue;
+            }
+            // The page's check of `Processed`. The keys are right, so it must never stop one who takes every step.
+            if self.transaction().await.store_claim(claim).await?.is_processed() && self.world.takes_every_step() {
+                let role = handler.role;
+                ensure!(
+                    self.may_lack_claim(message, role).await?,
+                    "message {} had no claim for {role:?}",
+                    message.index
+                );
             }
         }
-        self.let_traffic_in(message).await
+        self.commit(message).await
     }
 
-    /// The page's check of `Processed`. The operator's keys are right, so it must never stop one who takes every step.
-    async fn expect_no_claim(&mut self, message: &Message, role: Role) -> Result<()> {
+    async fn may_lack_claim(&mut self, message: &Message, role: Role) -> Result<bool> {
         let has_run = Records::read(self.world).await?.of(message).any(|effect| effect.role == role);
-        let is_expected = !has_run || message.arrival == Arrival::Old;
-        ensure!(is_expected || !self.world.takes_every_step(), "message {} had no claim for {role:?}", message.index);
-        Ok(())
+        Ok(!has_run || message.arrival == Arrival::Old)
     }
 
     /// Replaces the effects that the operator has seen with those of one run.
@@ -185,12 +213,20 @@ impl<'a> Operator<'_, 'a> {
         Ok(())
     }
 
-    /// Undoes the effects that the operator has seen, and deletes the claims.
+    /// Deletes the claims, and undoes the effects that the operator has seen.
     async fn undo(&mut self, records: &Records, message: &'a Message, handlers: &[Handler]) -> Result<()> {
         self.world.log.push(format!("message {} is undone from {:?} on", message.index, handlers[0].role));
-        let is_atomic = self.world.takes(Step::UseOneTransaction);
-        if is_atomic {
-            self.execute("BEGIN", message).await?;
+        for handler in handlers {
+            if let Some(claim) = handler.key_claim(message, 0)
+                && self.world.takes(Step::DeleteClaim)
+            {
+                let deleted = self.transaction().await.delete_claim(handler.consumer, &claim).await;
+                // An operator who stores no claims has to ignore this error too.
+                if self.world.takes(Step::StoreClaimsToRerun) {
+                    deleted?;
+                }
+                self.end_statement(message).await?;
+            }
         }
         for handler in handlers {
             if self.world.takes(Step::Undo) {
@@ -199,17 +235,6 @@ impl<'a> Operator<'_, 'a> {
             if handler.role == Role::Outer {
                 self.world.provider.charges.remove(&message.index);
             }
-            if let Some(claim) = handler.key_claim(message, 0)
-                && self.world.takes(Step::DeleteClaim)
-            {
-                let delete = delete_claim(handler.consumer, claim.stored_sender()?, claim.stored_key()?);
-                let deleted = self.execute(&delete, message).await?;
-                // This is the page's check of the statement's values. It relies on the stored claims.
-                ensure!(deleted == 1 || !self.world.takes(Step::StoreClaimsToRerun), "no row: {delete}");
-            }
-        }
-        if is_atomic {
-            self.execute("COMMIT", message).await?;
         }
         Ok(())
     }
@@ -231,9 +256,10 @@ impl<'a> Operator<'_, 'a> {
     }
 
     /// "Set a position", if the handler has one that breaks the rule.
-    async fn move_position(
+    async fn set_position(
         &mut self,
         handler: &Handler,
+        from: Option<i64>,
         last_settled: Option<&'a Message>,
         first_to_rerun: Option<&'a Message>,
     ) -> Result<()> {
@@ -242,28 +268,48 @@ impl<'a> Operator<'_, 'a> {
         };
         let lowest = last_settled.map(|message| sequence.stored_number(message));
         let highest = first_to_rerun.map(|message| sequence.stored_number(message) - 1);
-        let present = look_up_position(self.world, handler, message).await?;
-        let (step, number) = match (present, lowest, highest) {
+        let (step, to) = match (from, lowest, highest) {
             (None, Some(lowest), _) => (Step::InsertPosition, lowest),
-            (Some(present), Some(lowest), _) if present < lowest => (Step::MoveUp, lowest),
-            (Some(present), _, Some(highest)) if present > highest => (Step::MoveDown, highest),
+            (Some(from), Some(lowest), _) if from < lowest => (Step::MoveUp, lowest),
+            (Some(from), _, Some(highest)) if from > highest => (Step::MoveDown, highest),
             _ => return Ok(()),
         };
 
-        let claim = handler.position_claim(message).unwrap();
-        let (consumer, sender, entity) = (handler.consumer, claim.stored_sender()?, claim.stored_entity()?);
-        let sql = Position { consumer, sender, entity }.set(present, number);
         if self.world.takes(step) {
-            let changed = self.execute(&sql, message).await?;
-            ensure!(changed == 1, "no row: {sql}");
+            let claim = handler.position_claim(message).unwrap();
+            self.transaction().await.set_position(handler.consumer, &claim, from, to).await?;
+            self.end_statement(message).await?;
         }
         Ok(())
     }
 
-    async fn execute(&mut self, sql: &str, message: &'a Message) -> Result<u64> {
-        let changed = self.world.console.execute(sql).await?;
-        self.let_traffic_in(message).await?;
-        Ok(changed)
+    /// Returns the open transaction, or begins one.
+    async fn transaction(&mut self) -> &mut Command {
+        let transaction = match self.transaction.take() {
+            Some(open) => open,
+            None => self.world.service.begin_repair().await,
+        };
+        self.transaction.insert(transaction)
+    }
+
+    async fn execute(&mut self, sql: &str, message: &'a Message) -> Result<()> {
+        self.transaction().await.execute(sql).await;
+        self.end_statement(message).await
+    }
+
+    async fn end_statement(&mut self, message: &'a Message) -> Result<()> {
+        if self.world.takes(Step::UseOneTransaction) {
+            self.let_traffic_in(message).await
+        } else {
+            self.commit(message).await
+        }
+    }
+
+    async fn commit(&mut self, message: &'a Message) -> Result<()> {
+        if let Some(transaction) = self.transaction.take() {
+            transaction.commit().await;
+        }
+        self.let_traffic_in(message).await
     }
 
     /// The page lets the consumer run only during a repair of its own, and only without a sequence.

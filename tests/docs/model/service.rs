@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use idempotent_runtime::{Claim, Database, Outcome, dead_letter, deliver, join, migrate, purge};
+use idempotent_runtime::{Claim, Database, dead_letter, deliver, join, migrate, purge};
 use sqlx::sqlite::{SqliteConnectOptions, SqliteSynchronous};
 use sqlx::{AssertSqlSafe, Executor, MySqlPool, PgPool, Pool, SqlitePool, Transaction};
 
+use super::command::Command;
 use super::message::Message;
 use super::program::Role;
-use crate::runbook::listings::store_claim;
+use crate::adopting::positions::import;
+use crate::runbook::listings::Repair;
 
 pub(super) enum Service {
     Postgres(PgPool),
@@ -78,8 +80,7 @@ impl Provider {
 }
 
 impl Service {
-    pub(super) async fn start(database: &servers::Database) -> Self {
-        let url = database.url();
+    pub(super) async fn start(url: &str) -> Self {
         let service = match url.split(':').next() {
             Some("postgres") => Self::Postgres(Pool::connect(url).await.unwrap()),
             Some("mysql") => Self::MariaDb(Pool::connect(url).await.unwrap()),
@@ -96,14 +97,16 @@ impl Service {
         on_pool!(self, |pool| delivery.run(pool, provider))
     }
 
-    /// Delivers a claim to a closure that does nothing, as an import does.
-    pub(super) async fn import(&self, claim: &Claim) -> sqlx::Result<()> {
-        on_pool!(self, |pool| deliver(pool, claim, async |_| Ok(()))).map(drop)
+    pub(super) async fn import(&self, claims: Vec<Claim>) -> sqlx::Result<()> {
+        on_pool!(self, |pool| import(pool, claims))
     }
 
-    /// Calls the runbook's listing.
-    pub(super) async fn store_claim(&self, claim: Claim) -> sqlx::Result<Outcome<()>> {
-        on_pool!(self, |pool| store_claim(pool, claim))
+    pub(super) async fn begin_repair(&self) -> Command {
+        match self {
+            Self::Postgres(pool) => Command::Postgres(Repair::begin(pool).await),
+            Self::MariaDb(pool) => Command::MariaDb(Repair::begin(pool).await),
+            Self::Sqlite(pool) => Command::Sqlite(Repair::begin(pool).await),
+        }
     }
 
     pub(super) async fn purge(&self) -> sqlx::Result<()> {

@@ -35,7 +35,7 @@ steps! {
     IncludeDeleted from 133,
     IncludeRefused from 433,
     // Settle a message
-    StoreClaimsToSettle from 1950,
+    StoreClaimsToSettle from 5250,
     CorrectEffects from 0,
     // Rerun a message
     StoreClaimsToRerun from 419,
@@ -45,7 +45,7 @@ steps! {
     DeleteClaim from 0,
     Deliver from 0,
     // With a sequence
-    Stop from 151,
+    Stop from 211,
     RepairEarlier from 1441,
     RerunLater from 181,
     MoveUp from 121,

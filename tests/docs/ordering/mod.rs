@@ -5,7 +5,8 @@ mod sagas;
 
 use idempotent_runtime::{Claim, deliver};
 
-use crate::harness::fixture::{Fixture, delete_claim, recipe};
+use crate::harness::fixture::Fixture;
+use crate::runbook::listings::Repair;
 
 include_page!("ordering");
 
@@ -111,20 +112,20 @@ async fn an_existing_consumer_resumes_at_its_committed_offsets() {
 #[tokio::test]
 async fn a_rerun_needs_the_runbooks_steps_for_the_joined_handler_too() {
     let db = Fixture::new().await;
-    let move_back = recipe("runbook", "Set a position", 0)
-        .replace("ledger.book", "billing.offsets")
-        .replace("'7'", "'t/0'")
-        .replace("SET number = 5", "SET number = 4")
-        .replace("AND number = 4", "AND number = 5");
+    let partition = Template::new("{topic}/{partition}", &[&"t", &0]).unwrap();
+    let position = Claim::in_sequence("billing.offsets", partition, 4).unwrap();
+    let payment = Claim::new("billing.payments", "evt_123").unwrap();
     let record = Record { topic: "t".to_owned(), partition: 0, offset: 5, event_id: "evt_123".to_owned(), cents: 5 };
     on_record(&db.app, &record).await.unwrap();
     db.execute("DELETE FROM payments").await;
 
-    for (inner_step, payments) in [(None, 0), (Some(delete_claim("billing.payments", "")), 1)] {
-        db.execute(&move_back).await;
-        if let Some(statement) = inner_step {
-            db.execute(&statement).await;
+    for (deletes_inner_claim, payments) in [(false, 0), (true, 1)] {
+        let mut repair = Repair::begin(&db.app).await;
+        if deletes_inner_claim {
+            repair.delete_claim("billing.payments", &payment).await.unwrap();
         }
+        repair.set_position("billing.offsets", &position, Some(5), 4).await.unwrap();
+        repair.commit().await;
         assert!(on_record(&db.app, &record).await.unwrap().is_processed());
         assert_eq!(db.count("payments").await, payments);
     }

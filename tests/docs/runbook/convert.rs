@@ -2,10 +2,10 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use idempotent_runtime::{Claim, Database, Outcome, Ties, deliver, position_of};
+use idempotent_runtime::{Claim, Outcome, Ties, deliver, position_of};
 use sqlx::{AssertSqlSafe, Executor, Pool};
 
-use super::listings::Position;
+use super::listings::{Ported, set_position};
 use super::{NEW, OLD};
 use crate::harness::fixture::{recipe, section};
 use crate::harness::markdown::code_blocks;
@@ -13,7 +13,7 @@ use crate::harness::markdown::code_blocks;
 /// A time in microseconds. In nanoseconds, it has more digits than a float keeps.
 const MICROS: i64 = 1_798_000_000_123_456;
 
-pub(super) async fn check<DB: Database>(pool: &Pool<DB>)
+pub(super) async fn check<DB: Ported>(pool: &Pool<DB>)
 where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
 {
@@ -72,7 +72,7 @@ where
     }
 
     // In a repair, nanoseconds would seem to be past the message. Moved back to microseconds, they let an old one run.
-    let position = Position { consumer: OLD, sender: "", entity: "order-7" };
+    let position = Claim::in_sequence(OLD, "order-7", MICROS + 4).unwrap();
     for (converts, old_message) in [(false, Outcome::Processed(())), (true, Outcome::Stale)] {
         run("DELETE FROM processed_messages_positions").await;
         store(OLD, "order-7", MICROS * 1000, -1).await;
@@ -81,7 +81,7 @@ where
         }
         let present = position_of(pool, OLD, "", "order-7").await.unwrap();
         if present >= Some(MICROS + 5) {
-            run(&position.set(present, MICROS + 4)).await;
+            set_position(pool, OLD, &position, present, MICROS + 4).await.unwrap();
         }
         assert_eq!(send(Claim::in_sequence(OLD, "order-7", at(MICROS))).await, old_message);
         assert_eq!(send(Claim::in_sequence(OLD, "order-7", at(MICROS + 5))).await, Outcome::Processed(()));

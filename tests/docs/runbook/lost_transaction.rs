@@ -4,14 +4,15 @@
 //! effects that the three would have had without the fault. Of two messages with one key, either may have its effect.
 
 use std::assert_matches;
+use std::collections::BTreeSet;
 
 use futures_util::FutureExt as _;
 use idempotent_runtime::{
-    Claim, Database, Disposition, Error, Ties, deliver, deliver_batch, join, migrate, per_message, position_of, purge,
+    Claim, Disposition, Error, Ties, deliver, deliver_batch, join, migrate, per_message, position_of, purge,
 };
 use sqlx::{AssertSqlSafe, ColumnIndex, Connection as _, Decode, Executor, Pool, Row as _, Transaction, Type};
 
-use super::listings::{Position, delete_claim, store_claim};
+use super::listings::{Ported, Repair, store_claim};
 
 /// A handler's options.
 #[derive(Clone, Copy, Debug)]
@@ -183,12 +184,12 @@ const MISTAKES: [(Mistake, Case, usize, &str); 10] = [
 ];
 const ALL_WRITES: &str = "a b if-new inner-a inner-b";
 
-struct Service<'a, DB: Database> {
+struct Service<'a, DB: Ported> {
     pool: &'a Pool<DB>,
     case: Case,
 }
 
-impl<DB: Database> Service<'_, DB>
+impl<DB: Ported> Service<'_, DB>
 where
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
     for<'r> String: Decode<'r, DB> + Type<DB>,
@@ -333,30 +334,38 @@ where
             handlers.pop();
             kept_writes += " OR name LIKE 'inner%'";
         }
-        for &message in undone {
-            if mistake != Some(Mistake::StoreNoClaims) {
-                self.store_claims(message).await;
-            }
-            self.execute(&format!("DELETE FROM effects WHERE message = {message} AND NOT ({kept_writes})")).await;
+        let stores_claims = mistake != Some(Mistake::StoreNoClaims);
+        for &message in undone.iter().filter(|_| stores_claims) {
+            self.store_claims(message).await;
         }
 
+        let mut repair = Repair::begin(self.pool).await;
         for (consumer, kind, write) in handlers {
-            for key in undone.iter().filter_map(|&message| kind.key(message)) {
+            let keys: BTreeSet<_> = undone.iter().filter_map(|&message| kind.key(message)).collect();
+            for key in keys {
                 let mut is_shared = false;
-                for other in [4, 6] {
+                for other in [4, 6].into_iter().filter(|other| !undone.contains(other)) {
                     is_shared |= kind.key(other).as_ref() == Some(&key) && self.has_write(other, write).await;
                 }
                 if !is_shared || mistake == Some(Mistake::DeleteSharedClaim) {
-                    self.execute(&delete_claim(consumer, "stripe", &key)).await;
+                    let deleted =
+                        repair.delete_claim(consumer, &Claim::new(consumer, key).unwrap().sender("stripe")).await;
+                    // An operator who stores no claims has to ignore this error too.
+                    assert!(deleted.is_ok() || !stores_claims, "{deleted:?}");
                 }
             }
             if kind.has_sequence() && mistake != Some(Mistake::LeavePositions) {
-                let position = Position { consumer, sender: "stripe", entity: "order-7" };
-                let present = position_of(self.pool, consumer, "stripe", "order-7").await.unwrap();
+                let from = position_of(self.pool, consumer, "stripe", "order-7").await.unwrap();
                 let first = if matches!(kind, Kind::RepeatsNumber) { 4 } else { 5 };
-                self.execute(&position.set(present, first - 1)).await;
+                if from >= Some(first) {
+                    repair.set_position(consumer, &kind.claim(consumer, 5), from, first - 1).await.unwrap();
+                }
             }
         }
+        for message in undone {
+            repair.execute(&format!("DELETE FROM effects WHERE message = {message} AND NOT ({kept_writes})")).await;
+        }
+        repair.commit().await;
     }
 
     /// Delivers message 5, and message 6 if it was undone or had not arrived.

@@ -5,28 +5,32 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use idempotent_runtime::{Claim, Error, Outcome, deliver};
 
-use super::listings::{Position, delete_claim};
+use super::listings::{Repair, set_position};
 use crate::harness::fixture::Fixture;
 
 const WEEK: Duration = Duration::from_hours(7 * 24);
 
-const POSITION: Position<'_> = Position { consumer: "ledger.book", sender: "", entity: "7" };
+const CONSUMER: &str = "ledger.book";
 
 /// The producer has sent `c` again as number 4.
 const HISTORY: [(&str, i64); 4] = [("a", 1), ("b", 2), ("c", 3), ("c", 4)];
 
 async fn book(db: &Fixture, key: &str, number: i64) -> sqlx::Result<Outcome<()>> {
-    let claim = Claim::new("ledger.book", key)?.retention(WEEK).sequence(7, number).consecutive_from(1);
+    let claim = Claim::new(CONSUMER, key)?.retention(WEEK).sequence(7, number).consecutive_from(1);
     let insert = sqlx::query("INSERT INTO invoices (order_id) VALUES ($1)").bind(key);
     deliver(&db.app, &claim, async |tx| insert.execute(&mut **tx).await.map(drop)).await
+}
+
+fn position(number: i64) -> Claim {
+    Claim::in_sequence(CONSUMER, 7, number).unwrap()
 }
 
 fn is_gap(result: &sqlx::Result<Outcome<()>>) -> bool {
     result.as_ref().is_err_and(|error| matches!(Error::find(error), Some(Error::SequenceGap { .. })))
 }
 
-/// Runs `skip` while the queue retries number 4, delivers everything again, and returns the key of each effect.
-async fn effects_after(damage: &str, skip: &str) -> Vec<String> {
+/// Sets the position while the queue retries number 4, delivers everything again, and returns the key of each effect.
+async fn effects_after(damage: &str, from: Option<i64>, to: i64) -> Vec<String> {
     let db = Fixture::new().await;
     for (key, number) in HISTORY {
         book(&db, key, number).await.unwrap();
@@ -37,7 +41,9 @@ async fn effects_after(damage: &str, skip: &str) -> Vec<String> {
     assert!(is_gap(&book(&db, "d", 5).await));
 
     let retries = join_all((0..10).map(|_| book(&db, "c", 4)));
-    let (results, ()) = tokio::join!(retries, db.execute(skip));
+    let claim = position(to);
+    let (results, moved) = tokio::join!(retries, set_position(&db.app, CONSUMER, &claim, from, to));
+    moved.unwrap();
     assert!(results.iter().all(|result| result.is_ok() || is_gap(result)), "{results:?}");
 
     for (key, number) in HISTORY {
@@ -48,8 +54,7 @@ async fn effects_after(damage: &str, skip: &str) -> Vec<String> {
 }
 
 async fn effects_after_skipping_from_2_to(number: i64) -> Vec<String> {
-    let skip = POSITION.set(Some(2), number);
-    effects_after("UPDATE processed_messages_positions SET number = 2", &skip).await
+    effects_after("UPDATE processed_messages_positions SET number = 2", Some(2), number).await
 }
 
 #[tokio::test]
@@ -59,8 +64,7 @@ async fn skipping_repairs_a_lowered_position() {
 
 #[tokio::test]
 async fn skipping_repairs_a_deleted_position() {
-    let skip = POSITION.set(None, 4);
-    assert_eq!(effects_after("DELETE FROM processed_messages_positions", &skip).await, ["a", "b", "c", "d"]);
+    assert_eq!(effects_after("DELETE FROM processed_messages_positions", None, 4).await, ["a", "b", "c", "d"]);
 }
 
 #[tokio::test]
@@ -77,11 +81,13 @@ async fn a_rerun_blocks_the_entity_unless_it_includes_every_acknowledged_number(
             book(&db, key, number).await.unwrap();
         }
 
-        for (key, _) in rerun {
-            db.execute(&format!("DELETE FROM invoices WHERE order_id = '{key}'")).await;
-            db.execute(&delete_claim("ledger.book", "", key)).await;
+        let mut repair = Repair::begin(&db.app).await;
+        for key in ["b", "c"] {
+            repair.delete_claim(CONSUMER, &Claim::new(CONSUMER, key).unwrap()).await.unwrap();
+            repair.execute(&format!("DELETE FROM invoices WHERE order_id = '{key}'")).await;
         }
-        db.execute(&POSITION.set(Some(4), 1)).await;
+        repair.set_position(CONSUMER, &position(1), Some(4), 1).await.unwrap();
+        repair.commit().await;
         for &(key, number) in rerun {
             book(&db, key, number).await.unwrap();
         }

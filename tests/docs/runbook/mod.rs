@@ -1,4 +1,4 @@
-//! Stages each incident of the runbook and resolves it with the page's SQL, under the restricted account.
+//! Stages each incident of the runbook and resolves it with the page's code, under the restricted account.
 //!
 //! `crate::model` tests "Repair messages" as a whole.
 
@@ -10,6 +10,7 @@ mod lost_transaction;
 mod lowered_position;
 mod other_rows;
 mod projection;
+mod racing;
 mod renamed_charges;
 mod rerun;
 mod rerun_joined;
@@ -20,6 +21,7 @@ mod silent_server;
 mod tenant_in_both_sets;
 mod under_traffic;
 mod wrong_claim;
+mod wrong_position;
 mod wrong_unit;
 
 use std::assert_matches;
@@ -30,6 +32,8 @@ use idempotent_runtime::{Claim, Error, Outcome, Ties, migrate, position_of, purg
 use servers::{Database, Server, eventually};
 use sqlx::{AssertSqlSafe, ColumnIndex, Decode, Executor, MySqlPool, Pool, Row as _, SqlitePool, Type};
 
+use self::listings::{Ported, delete_claim, set_position};
+use crate::adopting::positions;
 use crate::harness::fixture::{Fixture, app_url, grants, page, password, recipe, section};
 
 const OLD: &str = "billing.grant_credit";
@@ -43,7 +47,7 @@ async fn postgres() {
     rerun::check(&db.app).await;
     erase::postgres::check(&db.app).await;
     convert::check(&db.app).await;
-    other_rows::check_pasted_keys(&db.app).await;
+    other_rows::check_similar_keys(&db.app).await;
     other_rows::check_positions_of_two_senders(&db.app).await;
     shorten::check(&db.app).await;
     wrong_unit::check(&db.app).await;
@@ -65,7 +69,7 @@ async fn mariadb() {
     rerun::check(&app).await;
     erase::mysql::check(&app).await;
     convert::check(&app).await;
-    other_rows::check_pasted_keys(&app).await;
+    other_rows::check_similar_keys(&app).await;
     other_rows::check_positions_of_two_senders(&app).await;
     shorten::check(&app).await;
     wrong_unit::check(&app).await;
@@ -80,7 +84,7 @@ async fn sqlite() {
     rerun::check(&pool).await;
     erase::sqlite::check(&pool).await;
     convert::check(&pool).await;
-    other_rows::check_pasted_keys(&pool).await;
+    other_rows::check_similar_keys(&pool).await;
     other_rows::check_positions_of_two_senders(&pool).await;
     shorten::check(&pool).await;
     wrong_unit::check(&pool).await;
@@ -102,7 +106,7 @@ fn documented_columns() -> Vec<String> {
 
 async fn resolve_incidents<DB>(pool: &Pool<DB>)
 where
-    DB: idempotent_runtime::Database,
+    DB: Ported,
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
     for<'r> String: Decode<'r, DB>,
     for<'r> i64: Decode<'r, DB> + Type<DB>,
@@ -111,10 +115,6 @@ where
     let oldest = recipe("runbook", "Claims grow", 0);
     let find_claim = recipe("runbook", "A message seems lost", 0);
     let find_position = recipe("runbook", "A message seems lost", 1);
-    let delete_claim = recipe("runbook", "Rerun a message", 0);
-    let skip = recipe("runbook", "Set a position", 0);
-    let skip_first = recipe("runbook", "Set a position", 1);
-    let set_positions = recipe("adopting", "Positions", 0);
     let merge = recipe("runbook", "A handler was renamed", 0);
     let merge_mysql = recipe("runbook", "A handler was renamed", 1);
     let doubled = recipe("runbook", "A handler was renamed", 2);
@@ -138,7 +138,7 @@ where
     assert_eq!(run(&find_position).await[0].get::<i64, _>(2), 5);
 
     // Rerun a message.
-    run(&delete_claim).await;
+    delete_claim(pool, OLD, &claim(OLD, "evt_123")).await.unwrap();
     assert_eq!(deliver(claim(OLD, "evt_123")).await, Outcome::Processed(1));
 
     // An entity is blocked, first by number 1 and then by number 5.
@@ -147,22 +147,24 @@ where
         idempotent_runtime::deliver(pool, &claim, async |_| Ok::<_, sqlx::Error>(())).await
     };
     let is_gap = |error: sqlx::Error| matches!(Error::find(&error), Some(Error::SequenceGap { .. }));
+    let skip =
+        async |from, to| set_position(pool, "ledger.book", &Claim::in_sequence("ledger.book", 7, to)?, from, to).await;
     assert!(book(7, 2).await.is_err_and(is_gap));
-    run(&skip_first).await;
+    skip(None, 1).await.unwrap();
     for version in 2..=4 {
         assert!(book(7, version).await.unwrap().is_processed());
     }
     assert!(book(7, 6).await.is_err_and(is_gap));
     for expected in [Outcome::Processed(()), Outcome::Stale] {
-        run(&skip).await;
+        assert_eq!(skip(Some(4), 5).await.is_ok(), expected.is_processed());
         assert_eq!(book(7, 6).await.unwrap(), expected);
     }
 
     // Existing entities need positions.
     assert!(book(8, 41).await.is_err_and(is_gap));
-    run(&set_positions.replace("ledgers", "(SELECT 8 AS id, 40 AS version) AS ledgers")).await;
-    let last = Claim::in_sequence("ledger.book", 9, 40).unwrap();
-    idempotent_runtime::deliver(pool, &last, async |_| Ok::<_, sqlx::Error>(())).await.unwrap();
+    positions::import(pool, [8, 9].map(|account| Claim::in_sequence("ledger.book", account, 40).unwrap()))
+        .await
+        .unwrap();
     for account in [8, 9] {
         assert_eq!(book(account, 40).await.unwrap(), Outcome::Stale);
         assert!(book(account, 41).await.unwrap().is_processed());

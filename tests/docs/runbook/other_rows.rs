@@ -3,23 +3,26 @@
 use idempotent_runtime::{Claim, Outcome, deliver};
 use sqlx::{AssertSqlSafe, ColumnIndex, Decode, Executor, Pool, Row as _, Type};
 
+use super::OLD;
+use super::listings::{Ported, delete_claim};
 use crate::harness::fixture::recipe;
 
 async fn send<DB: idempotent_runtime::Database>(pool: &Pool<DB>, claim: &Claim) -> Outcome<()> {
     deliver(pool, claim, async |_| Ok::<_, sqlx::Error>(())).await.unwrap()
 }
 
-/// A key that is quoted by the rule for consoles deletes its own claim, and no other.
-pub(super) async fn check_pasted_keys<DB>(pool: &Pool<DB>)
+/// `delete_claim` deletes a key's own claim, and a key that is quoted by the rule for consoles finds it, and no other.
+pub(super) async fn check_similar_keys<DB>(pool: &Pool<DB>)
 where
-    DB: idempotent_runtime::Database,
+    DB: Ported,
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
+    for<'r> String: Decode<'r, DB>,
+    usize: ColumnIndex<DB::Row>,
 {
-    const KEYS: [&str; 7] = ["CORP1001", r"CORP\1001", r"CORP\\1001", "o'brien", "o''brien", r"a\'", r#""a"\"#];
-    let claim = |key| Claim::new("billing.grant_credit", key).unwrap().sender("stripe");
-    let keys_that_run_after_deleting = async |pasted: &str| {
-        let delete = recipe("runbook", "Rerun a message", 0).replace("evt_123", pasted);
-        pool.execute(AssertSqlSafe(delete)).await.unwrap();
+    const KEYS: [&str; 8] =
+        ["CORP1001", r"CORP\1001", r"CORP\\1001", "corp1001", "o'brien", "o''brien", r"a\'", r#""a"\"#];
+    let claim = |key| Claim::new(OLD, key).unwrap().sender("stripe");
+    let keys_that_run = async || {
         let mut processed = Vec::new();
         for key in KEYS {
             if send(pool, &claim(key)).await.is_processed() {
@@ -28,18 +31,32 @@ where
         }
         processed
     };
-    assert_eq!(keys_that_run_after_deleting("nothing").await, KEYS);
+    let keys_found_by = async |pasted: &str| -> Vec<String> {
+        let find = recipe("runbook", "A message seems lost", 0).replace("evt_123", pasted);
+        let find = find.replace("SELECT ", "SELECT processed_messages.key, ");
+        pool.fetch_all(AssertSqlSafe(find)).await.unwrap().iter().map(|row| row.get_unchecked(0)).collect()
+    };
+    assert_eq!(keys_that_run().await, KEYS);
 
     for key in KEYS {
+        delete_claim(pool, OLD, &claim(key)).await.unwrap();
+        assert_eq!(keys_that_run().await, [key]);
+
         let mut pasted = claim(key).stored_key().unwrap().replace('\'', "''");
         if DB::NAME == "MySQL" {
             pasted = pasted.replace('\\', r"\\");
         }
-        assert_eq!(keys_that_run_after_deleting(&pasted).await, [key]);
+        assert_eq!(keys_found_by(&pasted).await, [key]);
     }
     if DB::NAME == "MySQL" {
-        assert_eq!(keys_that_run_after_deleting(r"CORP\1001").await, ["CORP1001"]);
+        assert_eq!(keys_found_by(r"CORP\1001").await, ["CORP1001"]);
     }
+
+    for (consumer, wrong) in [(OLD, claim("nothing")), (OLD, claim(KEYS[0]).sender("other")), ("other", claim(KEYS[0]))]
+    {
+        delete_claim(pool, consumer, &wrong).await.unwrap_err();
+    }
+    assert_eq!(keys_that_run().await, [""; 0]);
 }
 
 /// Number 5 is stale for one tenant, and has not reached the other.

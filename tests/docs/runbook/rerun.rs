@@ -4,12 +4,12 @@ use std::assert_matches;
 use std::time::{Duration, SystemTime};
 
 use idempotent_runtime::{
-    Claim, Database, Error, Outcome, Ties, UnixSeconds, deliver, deliver_batch, deliver_each, join, replay,
+    Claim, Error, Outcome, Ties, UnixSeconds, deliver, deliver_batch, deliver_each, join, replay,
 };
 use sqlx::{AssertSqlSafe, ColumnIndex, Decode, Executor, Pool, Row as _, Transaction, Type};
 
 use super::OLD as CONSUMER;
-use super::listings::{Position, delete_claim, store_claim};
+use super::listings::{Ported, Repair, delete_claim, position_query, set_position};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {
@@ -33,7 +33,7 @@ enum Call {
 }
 
 /// One account's messages. Each inserts a payment with the message's number.
-struct Case<'a, DB: Database> {
+struct Case<'a, DB: Ported> {
     pool: &'a Pool<DB>,
     kind: Kind,
     call: Call,
@@ -43,7 +43,7 @@ struct Case<'a, DB: Database> {
 
 impl<DB> Case<'_, DB>
 where
-    DB: Database,
+    DB: Ported,
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
     for<'r> i64: Decode<'r, DB> + Type<DB>,
     usize: ColumnIndex<DB::Row>,
@@ -115,27 +115,22 @@ where
     /// Takes the page's steps for the messages from `oldest` to `newest`, up to their delivery.
     async fn rerun(&self, oldest: i64, newest: i64) {
         let sender = self.account.to_string();
-        for number in oldest..=newest {
-            let key = format!("evt_{number}");
-            let has_key = !matches!(self.kind, Kind::Sequence | Kind::Consecutive);
-            if has_key {
-                store_claim(self.pool, Claim::new(CONSUMER, &key).unwrap().sender(&sender)).await.unwrap();
-            }
-            let undo = format!("DELETE FROM payments WHERE account = {sender} AND cents = {number}");
-            let mut tx = self.pool.begin().await.unwrap();
-            (&mut *tx).execute(AssertSqlSafe(undo)).await.unwrap();
-            if has_key {
-                (&mut *tx).execute(AssertSqlSafe(delete_claim(CONSUMER, &sender, &key))).await.unwrap();
-            }
-            tx.commit().await.unwrap();
-        }
+        let look_up = AssertSqlSafe(position_query(CONSUMER, &sender, "order-7"));
+        let position = self.pool.fetch_optional(look_up).await.unwrap().map(|row| row.get(0));
 
-        if self.kind != Kind::Key {
-            let position = Position { consumer: CONSUMER, sender: &sender, entity: "order-7" };
-            let present = self.pool.fetch_one(AssertSqlSafe(position.look_up())).await.unwrap().get(0);
-            let move_down = position.set(Some(present), self.stored_number(oldest) - 1);
-            self.pool.execute(AssertSqlSafe(move_down)).await.unwrap();
+        let mut repair = Repair::begin(self.pool).await;
+        for number in oldest..=newest {
+            if !matches!(self.kind, Kind::Sequence | Kind::Consecutive) {
+                repair.delete_claim(CONSUMER, &self.claim(number)).await.unwrap();
+            }
+            repair.execute(&format!("DELETE FROM payments WHERE account = {sender} AND cents = {number}")).await;
         }
+        if self.kind != Kind::Key {
+            let to = self.stored_number(oldest) - 1;
+            let claim = Claim::in_sequence(CONSUMER, "order-7", to).unwrap().sender(self.account);
+            repair.set_position(CONSUMER, &claim, position, to).await.unwrap();
+        }
+        repair.commit().await;
     }
 
     async fn check(&self) {
@@ -166,7 +161,7 @@ where
 /// it, so after a delivery of two tied messages, it points at the one that ran first.
 async fn check_tokens_of_tied_messages<DB>(pool: &Pool<DB>)
 where
-    DB: Database,
+    DB: Ported,
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
     for<'r> i64: Decode<'r, DB> + Type<DB>,
     usize: ColumnIndex<DB::Row>,
@@ -186,7 +181,7 @@ where
 
 pub(super) async fn check<DB>(pool: &Pool<DB>)
 where
-    DB: Database,
+    DB: Ported,
     for<'c> &'c mut DB::Connection: Executor<'c, Database = DB>,
     for<'r> i64: Decode<'r, DB> + Type<DB>,
     usize: ColumnIndex<DB::Row>,
@@ -207,14 +202,13 @@ where
     check_tokens_of_tied_messages(pool).await;
 
     // What the page warns of: a redelivery behind the position, and one of a message that is too old.
-    let move_down = Position { consumer: CONSUMER, sender: "shop", entity: "order-7" }.set(Some(5), 4);
     let send = async |claim: &Claim| deliver(pool, claim, async |_| Ok::<_, sqlx::Error>(())).await;
     let claim = Claim::new(CONSUMER, "evt_123").unwrap().sender("shop").sequence("order-7", 5).ties(Ties::Skip);
     send(&claim).await.unwrap();
-    pool.execute(AssertSqlSafe(delete_claim(CONSUMER, "shop", "evt_123"))).await.unwrap();
+    delete_claim(pool, CONSUMER, &claim).await.unwrap();
     assert_eq!(send(&claim).await.unwrap(), Outcome::Stale);
 
-    pool.execute(AssertSqlSafe(move_down)).await.unwrap();
+    set_position(pool, CONSUMER, &claim, Some(5), 4).await.unwrap();
     let error = send(
         &claim
             .clone()

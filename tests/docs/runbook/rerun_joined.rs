@@ -3,7 +3,7 @@
 use idempotent_runtime::{Claim, Outcome, deliver, join};
 use sqlx::PgTransaction;
 
-use super::listings::delete_claim;
+use super::listings::Repair;
 use crate::harness::fixture::Fixture;
 
 fn claim(consumer: &'static str) -> Claim {
@@ -33,13 +33,15 @@ async fn outer(db: &Fixture) -> Outcome<()> {
 }
 
 /// Resets and undoes `consumers`, reruns the target amid redeliveries, and returns the handler of each effect.
-async fn effects_after_resetting(consumers: &[&str]) -> Vec<String> {
+async fn effects_after_resetting(consumers: &[&'static str]) -> Vec<String> {
     let db = Fixture::new().await;
     assert_eq!(outer(&db).await, Outcome::Processed(()));
+    let mut repair = Repair::begin(&db.app).await;
     for consumer in consumers {
-        db.execute(&delete_claim(consumer, "stripe", "evt_123")).await;
-        db.execute(&format!("DELETE FROM invoices WHERE order_id = '{consumer}'")).await;
+        repair.delete_claim(consumer, &claim(consumer)).await.unwrap();
+        repair.execute(&format!("DELETE FROM invoices WHERE order_id = '{consumer}'")).await;
     }
+    repair.commit().await;
 
     let mut failed = db.app.begin().await.unwrap();
     target(&mut failed).await.unwrap();

@@ -1,10 +1,10 @@
 //! Repairs of a handler with `replay`, whose response names its payment.
 
 use futures_util::future::try_join_all;
-use idempotent_runtime::{Claim, Outcome, idempotent};
+use idempotent_runtime::{Claim, Outcome, idempotent, replay};
 use sqlx::PgTransaction;
 
-use super::listings::{delete_claim, settle_payment, store_claim};
+use super::listings::{Repair, settle_payment, store_claim};
 use crate::harness::fixture::Fixture;
 
 const CONSUMER: &str = "settled.pay";
@@ -61,14 +61,43 @@ async fn an_existing_claim_keeps_its_response_which_names_the_effect_to_keep() {
     assert_eq!(pay(&db.app, 7, "a").await.unwrap(), Outcome::Replayed(2));
 }
 
-/// Why the cases that forbid a rerun are also checked before its first step.
 #[tokio::test]
-async fn after_store_claim_a_settled_request_has_no_response() {
+async fn after_store_claim_a_request_has_no_response_until_it_is_replaced() {
     let db = Fixture::new().await;
     store_claim(&db.app, claim("a")).await.unwrap();
     assert_eq!(settle_payment(&db.app, claim("a")).await.unwrap(), Outcome::Duplicate);
     assert_eq!(pay(&db.app, 7, "a").await.unwrap(), Outcome::Duplicate);
     assert_eq!(payments(&db).await, [0; 0]);
+
+    let mut repair = Repair::begin(&db.app).await;
+    repair.delete_claim(CONSUMER, &claim("a")).await.unwrap();
+    assert_eq!(repair.settle_payment(claim("a")).await.unwrap(), Outcome::Processed(1));
+    repair.commit().await;
+    assert_eq!(pay(&db.app, 7, "a").await.unwrap(), Outcome::Replayed(1));
+}
+
+#[tokio::test]
+async fn a_wrong_response_is_replaced_at_the_commit_and_loses_its_fingerprint() {
+    let db = Fixture::new().await;
+    let request = async |content: &str| {
+        replay(&db.app, &claim("a").fingerprint(content), async |_| Ok::<_, sqlx::Error>(-1)).await.map(Outcome::value)
+    };
+    request("first").await.unwrap();
+
+    for commits in [false, true] {
+        let mut repair = Repair::begin(&db.app).await;
+        repair.delete_claim(CONSUMER, &claim("a")).await.unwrap();
+        repair.settle_payment(claim("a")).await.unwrap();
+        if commits {
+            repair.commit().await;
+        } else {
+            repair.roll_back().await;
+        }
+
+        let expected = payments(&db).await.pop().unwrap_or(-1);
+        assert_eq!((request("first").await.unwrap(), expected > 0), (Some(expected), commits));
+        assert_eq!(request("other").await.is_ok(), commits);
+    }
 }
 
 #[tokio::test]
@@ -76,8 +105,10 @@ async fn after_a_rerun_the_clients_response_names_a_payment_that_is_gone() {
     let db = Fixture::new().await;
     assert_eq!(pay(&db.app, 7, "a").await.unwrap(), Outcome::Processed(1));
 
-    store_claim(&db.app, claim("a")).await.unwrap();
-    db.execute(&format!("DELETE FROM payments; {}", delete_claim(CONSUMER, "7", "a"))).await;
+    let mut repair = Repair::begin(&db.app).await;
+    repair.delete_claim(CONSUMER, &claim("a")).await.unwrap();
+    repair.execute("DELETE FROM payments").await;
+    repair.commit().await;
     pay(&db.app, 7, "a").await.unwrap();
     assert_eq!(payments(&db).await, [2]);
 }

@@ -4,9 +4,10 @@
 
 use futures_util::future::join_all;
 use idempotent_runtime::Claim;
-use sqlx::{AssertSqlSafe, Executor as _, PgPool};
+use sqlx::PgPool;
 
-use super::listings::{delete_claim, store_claim};
+use super::OLD as CONSUMER;
+use super::listings::{Repair, store_claim};
 use crate::changing::{Credit, credit_account};
 use crate::harness::fixture::Fixture;
 
@@ -31,12 +32,11 @@ async fn assert_one_effect_each<F: Future<Output = ()>>(repair: impl Fn(PgPool, 
     assert_eq!(payments.await.unwrap(), (0..MESSAGES).collect::<Vec<_>>());
 }
 
-/// Stores the claim, and then returns the ids of the message's payments.
-async fn claim_and_look(pool: &PgPool, event: &Credit) -> Vec<i64> {
-    store_claim(pool, Claim::of("billing.grant_credit", &[("event.id", &event.id)]).unwrap()).await.unwrap();
-    look(pool, event).await
+fn claim(event: &Credit) -> Claim {
+    Claim::of(CONSUMER, &[("event.id", &event.id)]).unwrap()
 }
 
+/// Returns the ids of the message's payments.
 async fn look(pool: &PgPool, event: &Credit) -> Vec<i64> {
     sqlx::query_scalar("SELECT id FROM payments WHERE cents = $1").bind(event.cents).fetch_all(pool).await.unwrap()
 }
@@ -44,7 +44,8 @@ async fn look(pool: &PgPool, event: &Credit) -> Vec<i64> {
 #[tokio::test]
 async fn a_settled_message_has_one_effect() {
     assert_one_effect_each(async |pool, event| {
-        if claim_and_look(&pool, &event).await.is_empty() {
+        store_claim(&pool, claim(&event)).await.unwrap();
+        if look(&pool, &event).await.is_empty() {
             sqlx::query("INSERT INTO payments (cents) VALUES ($1)").bind(event.cents).execute(&pool).await.unwrap();
         }
     })
@@ -54,12 +55,13 @@ async fn a_settled_message_has_one_effect() {
 #[tokio::test]
 async fn a_rerun_message_has_one_effect() {
     assert_one_effect_each(async |pool, event| {
-        let payments = claim_and_look(&pool, &event).await;
-        let mut tx = pool.begin().await.unwrap();
-        sqlx::query("DELETE FROM payments WHERE id = ANY($1)").bind(payments).execute(&mut *tx).await.unwrap();
-        let delete = delete_claim("billing.grant_credit", "stripe", &event.id);
-        assert_eq!(tx.execute(AssertSqlSafe(delete)).await.unwrap().rows_affected(), 1);
-        tx.commit().await.unwrap();
+        if look(&pool, &event).await.is_empty() {
+            store_claim(&pool, claim(&event)).await.unwrap();
+        }
+        let mut repair = Repair::begin(&pool).await;
+        repair.delete_claim(CONSUMER, &claim(&event)).await.unwrap();
+        repair.execute(&format!("DELETE FROM payments WHERE cents = {}", event.cents)).await;
+        repair.commit().await;
         credit_account(&pool, &event).await.unwrap();
         assert_eq!(look(&pool, &event).await.len(), 1);
     })

@@ -4,10 +4,10 @@ use std::assert_matches;
 
 use futures_util::future::try_join_all;
 use idempotent_runtime::{Claim, Outcome, migrate_in};
-use sqlx::{AssertSqlSafe, Executor as _, PgPool};
+use sqlx::{Executor as _, PgPool};
 
 use super::OLD as CONSUMER;
-use super::listings::{delete_claim, store_claim, url_with_path};
+use super::listings::{Repair, delete_claim, store_claim, url_with_path};
 use crate::changing::{Credit, credit_account};
 use crate::harness::fixture::{Fixture, app_url, recipe};
 
@@ -41,30 +41,51 @@ impl Service {
         sqlx::query_scalar("SELECT cents FROM payments ORDER BY 1").fetch_all(&self.tenant).await.unwrap()
     }
 
-    /// Undoes message 1, deletes the claim of `key`, and delivers the message. The check of the `DELETE` passes.
+    /// Deletes the claim of `key`, undoes message 1, and delivers the message. `delete_claim` finds a row.
     async fn undo_and_deliver(&self, key: &str) {
-        let mut tx = self.tenant.begin().await.unwrap();
-        tx.execute("DELETE FROM payments WHERE cents = 1").await.unwrap();
-        let deleted = tx.execute(AssertSqlSafe(delete_claim(CONSUMER, "stripe", key))).await.unwrap();
-        assert_eq!(deleted.rows_affected(), 1);
-        tx.commit().await.unwrap();
+        let mut repair = Repair::begin(&self.tenant).await;
+        repair.delete_claim(CONSUMER, &claim(key)).await.unwrap();
+        repair.execute("DELETE FROM payments WHERE cents = 1").await;
+        repair.commit().await;
         self.send(1).await;
     }
 
     /// Reruns message 1 with the right key and path.
     async fn begin_again(&self) {
-        assert_eq!(store(&self.tenant, "evt_1").await, Outcome::Duplicate);
-        self.send(1).await;
         self.undo_and_deliver("evt_1").await;
     }
 }
 
+fn claim(key: &str) -> Claim {
+    Claim::of(CONSUMER, &[("event.id", &key)]).unwrap()
+}
+
 async fn store(pool: &PgPool, key: &str) -> Outcome<()> {
-    store_claim(pool, Claim::of(CONSUMER, &[("event.id", &key)]).unwrap()).await.unwrap()
+    store_claim(pool, claim(key)).await.unwrap()
 }
 
 async fn delete(pool: &PgPool, key: &str) {
-    pool.execute(AssertSqlSafe(delete_claim(CONSUMER, "stripe", key))).await.unwrap();
+    delete_claim(pool, CONSUMER, &claim(key)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_rerun_with_a_wrong_key_or_path_fails_before_it_undoes_anything() {
+    let service = Service::start().await;
+    for (pool, key) in [(&service.tenant, "evt_2"), (&service.db.app, "evt_1")] {
+        delete_claim(pool, CONSUMER, &claim(key)).await.unwrap_err();
+        service.send(1).await;
+        assert_eq!(service.payments().await, [1]);
+    }
+}
+
+#[tokio::test]
+async fn an_unexpected_processed_that_is_rolled_back_blocks_no_message() {
+    let service = Service::start().await;
+    let mut repair = Repair::begin(&service.tenant).await;
+    assert_eq!(repair.store_claim(claim("evt_2")).await.unwrap(), Outcome::Processed(()));
+    repair.roll_back().await;
+    service.send(2).await;
+    assert_eq!(service.payments().await, [1, 2]);
 }
 
 #[tokio::test]
@@ -132,9 +153,9 @@ async fn another_messages_claim_has_to_be_stored_again() {
     }
 }
 
-/// A console that has the right path would delete the message's real claim.
+/// A transaction that has the right path would delete the message's real claim.
 #[tokio::test]
-async fn a_claim_in_the_wrong_schema_has_to_be_deleted_through_the_same_pool() {
+async fn a_claim_in_the_wrong_schema_has_to_be_deleted_with_the_same_path() {
     let service = Service::start().await;
     let without_path = &service.db.app;
     assert_eq!(store(without_path, "evt_1").await, Outcome::Processed(()));

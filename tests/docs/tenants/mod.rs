@@ -149,6 +149,22 @@ async fn each_schema_keeps_and_purges_its_own_claims() {
     assert_eq!(db.count("public.processed_messages").await, 0);
 }
 
+#[tokio::test]
+async fn with_one_set_of_tables_migrate_in_hides_a_tenants_claims() {
+    let db = Fixture::new().await;
+    db.execute("CREATE SCHEMA tenant_a").await;
+    db.execute("ALTER DEFAULT PRIVILEGES IN SCHEMA tenant_a GRANT ALL ON TABLES TO app").await;
+    db.execute(&recipe("tenants", "Tables in each schema", 0)).await;
+    let tenant = db.app_with_path("tenant_a,public");
+    on_order(&tenant, "a", "order-1").await.unwrap();
+
+    idempotent_runtime::migrate(&db.app).await.unwrap();
+    assert_eq!(on_order(&tenant, "a", "order-1").await.unwrap(), Outcome::Duplicate);
+    idempotent_runtime::migrate_in(&db.owner, "tenant_a").await.unwrap();
+    let restarted = db.app_with_path("tenant_a,public");
+    assert_eq!(on_order(&restarted, "a", "order-1").await.unwrap(), Outcome::Processed(()));
+}
+
 /// The tenant's path also reaches the tables in `public`, to which the role has access.
 #[tokio::test]
 async fn a_role_claims_in_the_tenants_schema_only_with_usage_and_rights_on_its_tables() {

@@ -1,13 +1,13 @@
 //! "Repair messages" for a service that selects the tenant's schema in each transaction, so that its URL has no path.
 
 use futures_util::future::try_join_all;
-use idempotent_runtime::{Claim, migrate_in};
-use servers::psql;
-use sqlx::PgPool;
+use idempotent_runtime::{Claim, Error, Outcome, migrate_in};
+use servers::{Server, psql};
+use sqlx::{PgPool, Postgres};
 
 use super::{begin_in_schema, create_invoice};
 use crate::harness::fixture::{Fixture, app_url, recipe};
-use crate::runbook::listings::{delete_claim, store_claim, url_with_path};
+use crate::runbook::listings::{Repair, delete_claim, set_position, store_claim, url_with_path};
 
 const CONSUMER: &str = "tests-docs.create_invoice";
 
@@ -20,51 +20,84 @@ async fn with_tenant() -> Fixture {
 }
 
 /// Delivers overlapping copies of an order.
-async fn send(db: &Fixture, order: &str) {
+async fn send(pool: &PgPool, order: &str) {
     let copies = (0..4).map(async |_| {
-        let mut tx = begin_in_schema(&db.app, "tenant_a").await?;
+        let mut tx = begin_in_schema(pool, "tenant_a").await?;
         create_invoice(&mut tx, "a", order).await?;
         tx.commit().await
     });
     try_join_all(copies).await.unwrap();
 }
 
-async fn run_command(url: &str, order: &str) {
-    let claim = Claim::of(CONSUMER, &[("order", &order), ("tenant", &"a")]).unwrap();
-    store_claim(&PgPool::connect(url).await.unwrap(), claim).await.unwrap();
+fn claim(order: &str) -> Claim {
+    Claim::of(CONSUMER, &[("order", &order), ("tenant", &"a")]).unwrap()
+}
+
+async fn begin_as_the_service(pool: &PgPool) -> Repair<Postgres> {
+    Repair { tx: begin_in_schema(pool, "tenant_a").await.unwrap() }
 }
 
 async fn count_invoices(db: &Fixture, order: &str) -> i64 {
     db.count(&format!("tenant_a.invoices WHERE order_id = '{order}'")).await
 }
 
+/// `public` has tables too, so nothing fails.
 #[tokio::test]
-async fn a_settled_message_has_one_effect_only_if_the_pool_and_the_console_have_the_path() {
+async fn a_settled_message_has_one_effect_only_if_the_command_and_the_console_have_the_path() {
     let db = with_tenant().await;
     let plain = app_url(db.database.direct_url());
     let with_path = url_with_path(&plain);
-    for (order, pool, console, invoices) in
-        [("both", &with_path, &with_path, 1), ("console", &plain, &with_path, 2), ("pool", &with_path, &plain, 0)]
+    for (order, command, console, invoices) in
+        [("both", &with_path, &with_path, 1), ("console", &plain, &with_path, 2), ("command", &with_path, &plain, 0)]
     {
-        run_command(pool, order).await;
+        store_claim(&PgPool::connect(command).await.unwrap(), claim(order)).await.unwrap();
         assert_eq!(psql(console, &format!("INSERT INTO invoices (order_id) VALUES ('{order}')")), "");
-        send(&db, order).await;
+        send(&db.app, order).await;
         assert_eq!(count_invoices(&db, order).await, invoices, "{order}");
     }
 }
 
 #[tokio::test]
-async fn a_rerun_with_the_path_replaces_the_tenants_effect_and_leaves_public_alone() {
+async fn without_the_librarys_tables_in_public_a_command_that_lacks_the_path_fails() {
     let db = with_tenant().await;
-    let url = url_with_path(&app_url(db.database.direct_url()));
-    send(&db, "order-1").await;
+    db.execute("DROP TABLE public.processed_messages, public.processed_messages_positions").await;
+    // The service's own account can repeat the call at every start.
+    migrate_in(&db.app, "tenant_a").await.unwrap();
+    send(&db.app, "order-1").await;
 
-    run_command(&url, "order-1").await;
-    send(&db, "order-1").await;
-    let undo = format!("BEGIN; DELETE FROM invoices; {} COMMIT;", delete_claim(CONSUMER, "a", "order-1"));
-    assert_eq!(psql(&url, &undo), "");
-    send(&db, "order-1").await;
+    let error = store_claim(&db.app, claim("order-2")).await.unwrap_err();
+    std::assert_matches!(Error::find(&error), Some(Error::NotMigrated { .. }), "{error}");
+    delete_claim(&db.app, CONSUMER, &claim("order-1")).await.unwrap_err();
+    set_position(&db.app, "ledger", &Claim::in_sequence("ledger", 7, 1).unwrap(), None, 1).await.unwrap_err();
+}
 
-    assert_eq!((count_invoices(&db, "order-1").await, db.count("tenant_a.invoices WHERE id = 1").await), (1, 0));
-    assert_eq!(db.count("public.processed_messages").await, 0);
+#[tokio::test]
+async fn repairs_in_the_services_transaction_leave_public_alone_also_behind_pgbouncer() {
+    for is_pooled in [false, true] {
+        let db = with_tenant().await;
+        let bouncer = Server::pgbouncer(&db.database).await;
+        let pool = if is_pooled { PgPool::connect(bouncer.url()).await.unwrap() } else { db.app.clone() };
+        migrate_in(&pool, "tenant_a").await.unwrap();
+        send(&pool, "rerun").await;
+
+        let mut repair = begin_as_the_service(&pool).await;
+        assert_eq!(repair.store_claim(claim("settled")).await.unwrap(), Outcome::Processed(()));
+        repair.commit().await;
+        send(&pool, "settled").await;
+
+        let mut repair = begin_as_the_service(&pool).await;
+        repair.delete_claim(CONSUMER, &claim("rerun")).await.unwrap();
+        repair.execute("DELETE FROM invoices WHERE order_id = 'rerun'").await;
+        repair.execute("INSERT INTO invoices (order_id) VALUES ('settled')").await;
+        repair.set_position("ledger", &Claim::in_sequence("ledger", 7, 1).unwrap(), None, 1).await.unwrap();
+        repair.commit().await;
+
+        for order in ["settled", "rerun"] {
+            send(&pool, order).await;
+            assert_eq!(count_invoices(&db, order).await, 1, "{order}");
+        }
+        assert_eq!(db.count("tenant_a.invoices WHERE id = 1").await, 0);
+        assert_eq!(db.count("tenant_a.processed_messages_positions WHERE consumer = 'ledger'").await, 1);
+        assert_eq!(db.count("public.processed_messages").await, 0);
+    }
 }

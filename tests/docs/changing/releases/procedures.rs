@@ -3,8 +3,9 @@
 use idempotent_runtime::Claim;
 
 use super::super::{Recipes, days_ago};
+use super::retentions::purge;
 use super::service::Event;
-use super::{KEY, OCCURRED_AT, Release, SEQUENCE, Site, events, handler, handler_with_body, removed};
+use super::{Crate, KEY, OCCURRED_AT, Release, SEQUENCE, SHOP, Site, events, handler, handler_with_body, removed};
 use crate::harness::fixture::recipe;
 
 const BY_TENANT: &str = r#"sender = "{event.tenant}""#;
@@ -106,8 +107,7 @@ async fn replace_a_key_with_a_sequence_and_add_it_again() {
     ];
     for site in Site::all().await {
         site.run(&keyed, &events(2)).await;
-        site.execute("CREATE TABLE ledgers (id integer, version integer); INSERT INTO ledgers VALUES (7, 2)").await;
-        site.execute(&recipe("adopting", "Positions", 0).replace("ledger.book", "shop.fulfil")).await;
+        site.import(Claim::in_sequence("shop.fulfil", 7, 2).unwrap()).await;
         for (release, count) in later.iter().zip(3..) {
             site.run(release, &events(count)).await;
             site.assert_effects("fulfil", &events(count)).await;
@@ -209,5 +209,23 @@ async fn rebuild_a_projection() {
         site.run(&rebuilding, &stream[..2]).await;
         assert_eq!(site.run(&rebuilt, &stream).await, "");
         site.assert_effects("fulfil", &stream).await;
+    }
+}
+
+#[tokio::test]
+async fn raise_a_retention_for_a_tenant_only_if_every_start_calls_migrate_in() {
+    let keeping = |retention: &str| [handler("fulfil", &format!("{KEY}, retention = {retention:?}"))];
+    let week = Release::new(&keeping("7d"));
+    let job = Release::starting_with("", Crate { name: "job", ..SHOP }, &[purge()]);
+    let migrating = Release::new(&keeping("45d"));
+    let not_migrating = Release::starting_with("", SHOP, &keeping("45d"));
+    for (longer, effects) in [(migrating, 1), (not_migrating, 2)] {
+        let [site] = Site::tenants(["tenant_a"]).await;
+        site.run(&week, &events(1)).await;
+        site.run(&longer, &[]).await;
+        site.let_days_pass(8).await;
+        site.run(&job, &events(1)).await;
+        site.run(&longer, &events(1)).await;
+        assert_eq!(site.count("effects").await, effects);
     }
 }

@@ -60,36 +60,31 @@ fn may_replace(new: &Registration, old: &Record) -> bool {
     }
 }
 
-/// Returns the text of the refusal. No line is safe for every cause, so each has its condition.
+/// Returns the text of the refusal.
+///
+/// The old name would skip the messages of other work, and the new one would repeat those of the same. So the question that
+/// decides between them comes before any line to copy.
 fn describe_renames(suspects: &[Suspect<'_>], schema: Option<&str>) -> String {
     let mut sentences =
-        vec![format!("a handler seems to have been renamed, so its old messages would run again{}", in_schema(schema))];
-    for Suspect { name, old_names, .. } in suspects {
+        vec![format!("a handler may have been renamed, and would then run old messages again{}", in_schema(schema))];
+    for Suspect { name, has_default_name, old_names } in suspects {
         sentences.push(format!(
-            "If `{name}` used to be {}, its claims are still under that name, and it has had no real message under the \
-             new one, give it {}",
+            "Does `{name}` do the work of {}? If so, give it {}, unless you have moved its claims or it has had a real \
+             message under the new name",
             alternatives(old_names, |old| format!("`{old}`")),
             alternatives(old_names, |old| format!("`consumer = {old:?}`"))
         ));
+        sentences.push(if *has_default_name {
+            format!("If it does none of that work, give it `consumer = {name:?}`")
+        } else {
+            "If it does none of that work, keep its `consumer` and rename its function".to_owned()
+        });
     }
     let missing = suspects.iter().flat_map(|suspect| &suspect.old_names).copied().collect();
     sentences.push(format!(
-        "If {} was deleted and no handler took over its work, or you moved or deleted its claims on purpose, \
-         add {} to a module",
-        alternatives(&missing, |old| format!("`{old}`")),
+        "If the old work is gone, or you have moved or deleted its claims on purpose, add {} instead",
         alternatives(&missing, |old| format!("`idempotent_runtime::removed!({old:?});`"))
     ));
-    for Suspect { name, has_default_name, old_names } in suspects {
-        let step = if *has_default_name {
-            format!("give it `consumer = {name:?}`")
-        } else {
-            "keep its `consumer` and rename its function".to_owned()
-        };
-        sentences.push(format!(
-            "If `{name}` does none of the work of {}, which is in another program or release, {step}",
-            alternatives(old_names, |old| format!("`{old}`"))
-        ));
-    }
     sentences.push(forget_a_draft(&alternatives(&missing, |old| format!("`{old}`"))));
     sentences.push("Otherwise read \"Rename a handler\" in `idempotent_runtime::guide::changing`".to_owned());
     sentences.join(". ")

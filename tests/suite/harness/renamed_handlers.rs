@@ -53,6 +53,12 @@ pub(crate) async fn earlier_version(world: &World, lacked: &[&str], had: &[&str]
     }
 }
 
+/// Counts the records of a name.
+pub(crate) async fn records_of(world: &World, name: &str) -> i64 {
+    let condition = format!("consumer = '' AND entity = '{name}'");
+    world.number(&format!("SELECT count(*) FROM processed_messages_positions WHERE {condition}")).await
+}
+
 /// Returns the names in the `consumer` lines that a migration's refusal prints. There are none if it succeeded.
 #[track_caller]
 pub(crate) fn printed_names(migrated: sqlx::Result<()>) -> Vec<String> {

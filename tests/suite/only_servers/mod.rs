@@ -10,6 +10,7 @@ mod cancellation;
 mod commit_unknown;
 mod contention;
 mod cut_commits;
+mod frozen_starts;
 mod join_outages;
 mod join_snapshots;
 mod late_commits;

@@ -3,6 +3,7 @@
 mod altered_tables;
 mod edits;
 mod expiry_index;
+mod first_starts;
 mod foreign_tables;
 mod migrate;
 mod purge;

@@ -41,6 +41,24 @@ async fn the_right_version_starts_after_a_draft_of_its_key_or_name() {
 }
 
 #[tokio::test]
+async fn two_branches_that_each_add_a_handler_take_turns_once_they_state_its_name() {
+    let branch = |name: &str, options: &str| Release::new(&[handler("bill", KEY), handler(name, options)]);
+    let stated = ["mail", "ship"].map(|name| branch(name, &format!(r#"{KEY}, consumer = "shop.{name}""#)));
+    let (mail, ship) = (branch("mail", KEY), branch("ship", KEY));
+    for site in Site::all().await {
+        site.run(&mail, &events(1)).await;
+        let error = site.refusal(&ship, &events(1)).await.replace('\\', "");
+        assert!(error.contains(r#"`consumer = "shop.ship"`"#), "{error}");
+        for release in [&stated[1], &mail, &stated[1], &stated[0]] {
+            assert_eq!(site.run(release, &events(2)).await, "");
+        }
+        for name in ["bill", "mail", "ship"] {
+            site.assert_effects(name, &events(2)).await;
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_forgotten_name_is_new_so_a_handler_that_is_gone_has_to_be_stated_as_removed() {
     let draft = Release::new(&[handler("fulfil", r#"key = "try-{event.id}""#), handler("fax", KEY)]);
     let right = Release::new(&[handler("fulfil", KEY)]);

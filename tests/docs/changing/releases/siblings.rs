@@ -158,18 +158,27 @@ async fn a_handler_moves_between_a_binary_and_the_library() {
 }
 
 #[tokio::test]
-async fn of_two_simultaneous_first_starts_one_is_refused_or_warns() {
+async fn of_two_binaries_that_start_together_exactly_one_runs() {
     let binaries = [binary("a", "bill", ""), binary("b", "ship", "")];
     let creates_the_tables = Release::new(&[]);
-    for site in Site::all_and_a_tenant().await {
+    let mut sites = Site::all_and_a_tenant().await;
+    let (_bouncer, pooled) = Site::behind_pgbouncer().await;
+    sites.push(pooled);
+    for site in sites {
         site.run(&creates_the_tables, &[]).await;
-        for _ in 0..15 {
+        for round in 0..15 {
             site.execute("DELETE FROM processed_messages_positions").await;
-            let results = join_all(binaries.iter().map(|release| site.try_run(release, &[]))).await;
-            let started = results.iter().flatten().count();
-            let reports = results.iter().filter(|(Ok(text) | Err(text))| text.contains("started in the binary"));
-            assert!(started > 0 && reports.count() > 0, "{}: {results:?}", site.url);
-            assert_eq!(usize::try_from(site.count("processed_messages_positions").await), Ok(started));
+            if round % 5 == 0 {
+                site.execute("DROP TABLE processed_messages; DROP TABLE processed_messages_positions").await;
+            }
+            let start = || join_all(binaries.iter().map(|release| site.try_run(release, &[])));
+            let results = start().await;
+            let ([Ok(log), Err(error)] | [Err(error), Ok(log)]) = &results[..] else {
+                panic!("{}: {results:?}", site.url)
+            };
+            assert!(log.is_empty() && error.contains("started in the binary"), "{results:?}");
+            assert_eq!(start().await, results, "after a restart");
+            assert_eq!(site.count("processed_messages_positions").await, 1);
         }
     }
 }

@@ -44,6 +44,14 @@ impl Site {
         [&Self::all().await[..], &Self::tenants(["tenant_a"]).await].concat()
     }
 
+    /// Returns an empty site whose releases connect through the PgBouncer that it also returns.
+    pub(super) async fn behind_pgbouncer() -> (servers::Server, Self) {
+        let database = Arc::new(servers::Database::postgres().await);
+        let bouncer = servers::Server::pgbouncer(&database).await;
+        let site = Self { url: bouncer.url().to_owned(), ..Self::new(database, None).await };
+        (bouncer, site)
+    }
+
     async fn new(database: Arc<servers::Database>, schema: Option<&'static str>) -> Self {
         sqlx::any::install_default_drivers();
         let mut url = Url::parse(database.url()).unwrap();

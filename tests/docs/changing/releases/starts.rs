@@ -43,6 +43,19 @@ async fn restarts_concurrent_starts_and_rollbacks_succeed() {
 }
 
 #[tokio::test]
+async fn forty_replicas_start_together_without_a_warning() {
+    let (release, creates_the_tables) = (release("acme", 1), Release::new(&[]));
+    let mut sites = Site::all_and_a_tenant().await;
+    let (_bouncer, pooled) = Site::behind_pgbouncer().await;
+    sites.push(pooled);
+    for site in sites {
+        site.run(&creates_the_tables, &[]).await;
+        assert_eq!(join_all((0..40).map(|_| site.run(&release, &[]))).await.concat(), "", "{}", site.url);
+        assert_eq!(site.count(RECORDS).await, 3, "{}", site.url);
+    }
+}
+
+#[tokio::test]
 async fn a_rollback_is_compared_with_the_highest_revision_of_its_crate() {
     let (first, same_shape, edited) = (release("acme", 1), release("acme", 2), release("{event.tenant}", 3));
     let reverted = release("acme", 4);

@@ -10,8 +10,14 @@ const WITHDRAWN: &str = "`shop.fulfil` has gone back to a shorter `retention`";
 
 /// Returns a release that never purges.
 fn service(retention: Option<&str>, revision: i64) -> Release {
+    service_in(SHOP, retention, revision)
+}
+
+/// Like [`service`], with the handler in another crate. It states its name, as a renamed binary has to.
+fn service_in(origin: Crate, retention: Option<&str>, revision: i64) -> Release {
     let retention = retention.map_or_default(|retention| format!("retention = {retention:?}"));
-    Release::new(&[handler("fulfil", &format!("{KEY}, revision = {revision}, {retention}"))])
+    let options = format!(r#"{KEY}, consumer = "shop.fulfil", revision = {revision}, {retention}"#);
+    Release::of(origin, &[handler("fulfil", &options)])
 }
 
 /// Returns a program that has no handler, and does not call `migrate`.
@@ -47,6 +53,44 @@ async fn a_raise_applies_in_a_job_and_in_a_second_service() {
             site.assert_effects("fulfil", &events(1)).await;
             site.assert_job_keeps_it_for(purger, 36).await;
         }
+    }
+}
+
+#[tokio::test]
+async fn a_raise_still_applies_after_the_handler_has_moved_to_another_crate() {
+    let (week, longer, job) = (service(Some("7d"), 1), service(Some("45d"), 2), job());
+    for origin in [Crate { is_binary: false, ..SHOP }, Crate { name: "renamed", ..SHOP }] {
+        let moved = service_in(origin, Some("45d"), 2);
+        for site in Site::all_and_a_tenant().await {
+            site.run(&week, &events(1)).await;
+            site.run(&longer, &[]).await;
+            assert_eq!(site.run(&moved, &[]).await, "");
+            assert_eq!(site.claims_after(8, &job).await, 1);
+            site.run(&moved, &events(1)).await;
+            site.assert_effects("fulfil", &events(1)).await;
+            site.assert_job_keeps_it_for(&job, 36).await;
+        }
+    }
+}
+
+/// The other crate has a higher revision. It is a release that was rolled back, or a program that shares the name.
+#[tokio::test]
+async fn a_longer_retention_in_another_crate_keeps_claims_too_long_until_the_advised_revision() {
+    let (week, confirmed, job) = (service(Some("7d"), 1), service(Some("7d"), 6), job());
+    let other = service_in(Crate { is_binary: false, ..SHOP }, Some("45d"), 5);
+    for site in Site::all_and_a_tenant().await {
+        site.run(&week, &events(1)).await;
+        assert_eq!(site.run(&other, &[]).await, "");
+        let log = site.run(&week, &[]).await;
+        assert!(log.contains(WITHDRAWN) && log.contains("`revision = 6`") && log.lines().count() == 1, "{log}");
+        assert_eq!(site.claims_after(8, &job).await, 1);
+
+        assert_eq!(site.run(&confirmed, &events(2)).await, "");
+        for release in [&other, &confirmed] {
+            assert_eq!(site.run(release, &[]).await, "");
+        }
+        assert_eq!(site.claims_after(8, &job).await, 1);
+        site.assert_job_keeps_it_for(&job, 21).await;
     }
 }
 

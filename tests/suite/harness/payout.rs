@@ -2,7 +2,7 @@
 
 use std::assert_matches;
 
-use idempotent_runtime::{Disposition, Error, http_status, is_transient};
+use idempotent_runtime::{Disposition, Error, http_status, is_transient, needs_repair};
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _};
 
 use crate::suite::harness::{Tx, World};
@@ -41,7 +41,7 @@ pub(crate) async fn most_payments(world: &World) -> i64 {
 pub(crate) fn assert_outlived(error: &(dyn std::error::Error + 'static)) {
     assert_matches!(Error::find(error), Some(Error::TransactionLost { claim_kept: false, .. }), "{error}");
     assert_eq!(Disposition::of(error), Disposition::DeadLetter, "{error}");
-    assert_eq!((is_transient(error), http_status(error)), (false, 500), "{error}");
+    assert_eq!((needs_repair(error), is_transient(error), http_status(error)), (true, false, 500), "{error}");
 }
 
 /// Asserts that payments have committed without a claim, and that no retry will repeat them.

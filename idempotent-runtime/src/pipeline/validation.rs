@@ -52,8 +52,7 @@ fn require_retention(claim: &Claim) -> sqlx::Result<()> {
             "a claim of `{}` has a key and `occurred_at`, so it needs a `retention`, the age at which a message \
              without a claim is rejected. For a new handler, choose one that outlasts the last redelivery. If you are adding \
              `occurred_at` to a deployed handler, give it `Duration::MAX`, and read `idempotent_runtime::guide::changing` \
-             before you choose another. One that already had `occurred_at` keeps the retention that it ran with: see 0.2.0 \
-             in the changelog",
+             before you choose another",
             claim.consumer
         )));
     }

@@ -179,7 +179,9 @@ impl TableReport {
             TableState::Current => return Ok(()),
             TableState::Missing => {
                 "does not exist: on PostgreSQL, first check that `search_path` reaches any existing tables, because \
-                 new ones would hide their claims. To create it, call `idempotent_runtime::migrate` at startup"
+                 new ones would hide their claims. If each tenant's schema has its own, call \
+                 `idempotent_runtime::purge_in` for each. Otherwise, to create it, call `idempotent_runtime::migrate` at \
+                 startup"
                     .to_owned()
             }
             TableState::Format1 => "has an older format: call `idempotent_runtime::migrate` to upgrade it".to_owned(),

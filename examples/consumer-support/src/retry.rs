@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idempotent_runtime::{Disposition, Error, dead_letter};
+use idempotent_runtime::{Disposition, dead_letter};
 
 use crate::settings::positive_setting;
 
@@ -73,15 +73,6 @@ impl RetryPolicy {
             Verdict::RetryAfter(self.delay(attempt))
         }
     }
-}
-
-/// Returns whether a redelivery would hide this dead letter, by being skipped or by repeating its effect.
-///
-/// Such a message must be stored as a dead letter, and never handed back to the broker.
-#[must_use]
-pub fn is_reported_once(error: &sqlx::Error) -> bool {
-    matches!(Error::find(error), Some(Error::TransactionLost { .. } | Error::BatchInterrupted { .. }))
-        && Disposition::of(error) == Disposition::DeadLetter
 }
 
 #[cfg(test)]

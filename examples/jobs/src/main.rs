@@ -7,7 +7,8 @@
 //! Do not connect it through a pooler in transaction mode, where its next start can hang on a session's lock.
 //!
 //! `MAX_ATTEMPTS` and `RETRY_DELAY_MS` tune the retries. Dead letters stay in `apalis.jobs` with the status `Killed`
-//! and their error in `last_result`. `redrive.sql` queues them again.
+//! and their error in `last_result`. `redrive.sql` queues them again. A job that needs a repair is copied to
+//! `messages_to_repair` instead, and its status becomes `Done`: see the examples' README.
 
 mod handler;
 mod queue;

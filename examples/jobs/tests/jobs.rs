@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use servers::{PostgresFixture, Service};
+use servers::{PostgresFixture, Proxy, Service};
 
 const READY: &str = "waiting for jobs";
 const EFFECTS: &str = "SELECT count(*) FROM invoices";
@@ -73,6 +73,38 @@ async fn failing_jobs_back_off_become_dead_letters_and_can_be_redriven() {
     database.wait_for(DONE, 102).await;
     database.wait_for(DEAD_LETTERS, 3).await;
     assert_eq!(counts(&database, &worker).await, "105 messages, 3 failing, 0 kills, 102 effects");
+}
+
+#[tokio::test]
+async fn a_redrive_leaves_a_job_that_needs_a_repair_and_runs_the_others() {
+    for ending in ["COMMIT   --", "ROLLBACK --"] {
+        let database = PostgresFixture::start().await;
+        let mut worker = start_worker(&database, "1").await;
+        database.wait_for(DONE, 100).await;
+        database.execute("ALTER TABLE invoices ADD CONSTRAINT closed CHECK (false) NOT VALID").await;
+        enqueue(&database, &invoice("broken")).await;
+        enqueue(&database, &invoice("other")).await;
+        database.wait_for(DEAD_LETTERS, 2).await;
+        database.execute("ALTER TABLE invoices DROP CONSTRAINT closed").await;
+        worker.terminate().await;
+
+        // A second job for one of those invoices ends its transaction.
+        let proxy = Proxy::start(database.server.url()).await;
+        proxy.rewrite("INSERT INTO invoices", &format!("{ending:20}"));
+        let mut worker = worker.env("DATABASE_URL", proxy.url());
+        worker.start_until(READY).await;
+        enqueue(&database, &invoice("broken")).await;
+        database.wait_for(DONE, 201).await;
+        worker.terminate().await;
+
+        database.execute(include_str!("../redrive.sql")).await;
+        let _worker = start_worker(&database, "1").await;
+        database.wait_for("SELECT count(*) FROM apalis.jobs WHERE status IN ('Done', 'Killed')", 303).await;
+        let written = sqlx::query_scalar::<_, String>("SELECT customer FROM invoices WHERE month = '2026-11'");
+        assert_eq!(written.fetch_all(&database.pool).await.unwrap(), ["other"], "{ending}");
+        let to_repair = sqlx::query_scalar::<_, String>("SELECT key FROM messages_to_repair");
+        assert_eq!(to_repair.fetch_all(&database.pool).await.unwrap(), ["invoice:2026-11:broken"], "{ending}");
+    }
 }
 
 #[tokio::test]

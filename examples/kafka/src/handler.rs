@@ -1,6 +1,6 @@
 //! Writes a record to the database, either as a credit or as a dead letter.
 
-use idempotent_runtime::{Claim, Template, dead_letter, deliver, idempotent};
+use idempotent_runtime::{Claim, Template, dead_letter, deliver, idempotent, needs_repair};
 use sqlx::{PgExecutor, PgPool, PgTransaction};
 
 use crate::failover::{Finished, Server};
@@ -44,6 +44,7 @@ struct CreditGranted {
 ///
 /// The offset identifies the record. If the producer can publish an event twice, call a second handler from here,
 /// with `join`, the event's id as its `key`, and `retention = "30d"`, and spawn `purge_every`.
+// Before you deploy a copy, change `consumer` and `CONSUMER` to a name of your own.
 #[idempotent(
     consumer = "billing.credits",
     sequence(entity = "credits/{record.partition}", number = "record.offset"),
@@ -96,15 +97,21 @@ pub(crate) async fn advance(
 }
 
 /// Stores a dead letter, and leaves the position as it is.
+///
+/// One that needs a repair gets no payload, because at a new offset nothing could keep its work from being repeated.
 pub(crate) async fn insert_dead_letter(
     executor: impl PgExecutor<'_>,
     record: &Record,
     error: &sqlx::Error,
 ) -> sqlx::Result<()> {
-    sqlx::query("INSERT INTO dead_letters VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING")
+    let payload = if needs_repair(error) { None } else { record.payload.as_ref() };
+    let insert = r#"
+        INSERT INTO dead_letters VALUES ($1, $2, $3, $4)
+        ON CONFLICT (partition, "offset") DO UPDATE SET payload = NULL, error = $4 WHERE $3 IS NULL"#;
+    sqlx::query(insert)
         .bind(record.partition)
         .bind(record.offset)
-        .bind(&record.payload)
+        .bind(payload)
         .bind(error.to_string().replace('\0', "\\0")) // PostgreSQL text cannot contain NUL.
         .execute(executor)
         .await?;

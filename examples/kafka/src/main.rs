@@ -6,6 +6,7 @@
 //!
 //! Run up to one process for each partition. `MAX_ATTEMPTS` and `RETRY_DELAY_MS` tune the retries. Records that cannot
 //! be applied go to the `dead_letters` table; to redrive one, publish its payload again. Tombstones have no effect.
+//! The payload of a record that needs a repair goes to `messages_to_repair` instead: see the examples' README.
 //!
 //! The group's offsets in Kafka follow the database, for lag monitors. Resetting them does nothing.
 

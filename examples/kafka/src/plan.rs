@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use consumer_support::{RetryPolicy, Verdict, is_reported_once};
-use idempotent_runtime::{Error, Outcome};
+use consumer_support::{RetryPolicy, Verdict};
+use idempotent_runtime::{Error, Outcome, needs_repair};
 
 use crate::handler::Record;
 
@@ -38,8 +38,8 @@ impl Plan {
                 println!("{partition}/{offset}: waiting for another consumer: {error}");
                 self.retry(record, policy.delay(1));
             }
-            // An error that is reported once cannot wait. It is stored without advancing the position.
-            Some(Err(error)) if is_blocked && !is_reported_once(&error) => self.retry(record, policy.delay(1)),
+            // A record that needs a repair cannot wait. It is stored without advancing the position.
+            Some(Err(error)) if is_blocked && !needs_repair(&error) => self.retry(record, policy.delay(1)),
             Some(Err(error)) => {
                 record.failed_attempts += 1;
                 match policy.verdict(record.failed_attempts, &error) {

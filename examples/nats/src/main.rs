@@ -8,7 +8,8 @@
 //! disk, so a power failure can lose confirmed messages, dead letters included.
 //!
 //! `MAX_ATTEMPTS` and `RETRY_DELAY_MS` tune the retries. Dead letters go to `credits.dead`; to redrive one, publish its
-//! payload to `credits.granted`.
+//! payload to `credits.granted`. A message that needs a repair goes to the table `messages_to_repair` instead: see the
+//! examples' README.
 
 mod consumer;
 mod handler;

@@ -4,16 +4,16 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use consumer_support::{RetryPolicy, Shutdown, Verdict, outage, with_timeout};
+use consumer_support::{RetryPolicy, Shutdown, Verdict, outage, repairs, with_timeout};
 use futures_util::StreamExt as _;
-use idempotent_runtime::dead_letter;
+use idempotent_runtime::{dead_letter, needs_repair};
 use lapin::message::Delivery;
 use lapin::options::{BasicAckOptions, BasicConsumeOptions, BasicQosOptions, BasicRejectOptions};
 use lapin::types::FieldTable;
 use lapin::{Channel, Connection, ConnectionProperties};
 use sqlx::PgPool;
 
-use crate::handler::grant_credit;
+use crate::handler::{CreditGranted, grant_credit};
 use crate::publisher::Publisher;
 use crate::queues::{self, CREDITS, REPLY_SUCCESS};
 
@@ -94,6 +94,11 @@ impl Consumer {
             Ok(outcome) => {
                 println!("{kind}: {}", outcome.as_str());
                 // If this acknowledgement is lost, the message comes back as a duplicate.
+                with_timeout(delivery.ack(BasicAckOptions::default())).await??;
+            }
+            Err(error) if needs_repair(&error) => {
+                let event: CreditGranted = serde_json::from_slice(&delivery.data)?;
+                repairs::store(&self.pool, &event.id, &delivery.data, error).await;
                 with_timeout(delivery.ack(BasicAckOptions::default())).await??;
             }
             Err(error) => match self.policy.verdict(attempt, &error) {

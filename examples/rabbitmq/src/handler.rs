@@ -1,5 +1,6 @@
 //! The message and its effect on the database.
 
+use consumer_support::repairs;
 use idempotent_runtime::idempotent;
 use sqlx::PgTransaction;
 
@@ -7,7 +8,7 @@ pub(crate) const SCHEMA: &str = "CREATE TABLE IF NOT EXISTS accounts (id bigint 
 
 #[derive(serde::Deserialize)]
 pub(crate) struct CreditGranted {
-    id: String,
+    pub(crate) id: String,
     account: i64,
     cents: i64,
 }
@@ -16,8 +17,10 @@ pub(crate) struct CreditGranted {
 ///
 /// There is no `retention`, because a queue without a TTL can redeliver at any time. To limit the table,
 /// state one, add `occurred_at` to reject older messages, and spawn `purge_every`.
+// Before you deploy a copy, add a `consumer` with a name of your own.
 #[idempotent(key = "{event.id}")]
 pub(crate) async fn grant_credit(tx: &mut PgTransaction<'_>, event: &CreditGranted) -> sqlx::Result<i64> {
+    repairs::check(tx, &event.id).await?;
     // `fetch_one` fails if the account does not exist. That error is retried, since the account may be created later.
     sqlx::query_scalar("UPDATE accounts SET cents = cents + $1 WHERE id = $2 RETURNING cents")
         .bind(event.cents)

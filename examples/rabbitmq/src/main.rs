@@ -5,7 +5,8 @@
 //! ```
 //!
 //! Publish persistent messages to the queue `credits`. `MAX_ATTEMPTS` and `RETRY_DELAY_MS` tune the retries. Dead
-//! letters go to `credits.dead`; to redrive one, publish it to `credits` without its `failed-attempts` header.
+//! letters go to `credits.dead`; to redrive one, publish it to `credits` without its `failed-attempts` header. A message
+//! that needs a repair goes to the table `messages_to_repair` instead: see the examples' README.
 //!
 //! **`credits.dead` must have no length limit.** Dead letters that it refuses wait in `credits`, where the management
 //! API counts them as `messages_dlx`. They grow that queue's log on disk, and can make it refuse good messages while it

@@ -1,5 +1,6 @@
 //! The message and its effect on the database.
 
+use consumer_support::repairs;
 use idempotent_runtime::{UnixSeconds, idempotent};
 use sqlx::{PgPool, PgTransaction};
 
@@ -9,7 +10,7 @@ pub(crate) const SCHEMA: &str = "
 
 #[derive(serde::Deserialize)]
 pub(crate) struct CreditGranted {
-    id: String,
+    pub(crate) id: String,
     account: i64,
     cents: i64,
     granted_at: Option<UnixSeconds>,
@@ -21,6 +22,7 @@ pub(crate) struct CreditGranted {
 ///
 /// SQS keeps a message for up to 14 days, but every redrive restarts that period. The retention covers five redrives.
 /// A message whose `granted_at` is even older becomes a dead letter, because its claim may have been purged.
+// Before you deploy a copy, add a `consumer` with a name of your own.
 #[idempotent(
     key = "{event.id}",
     retention = "90d",
@@ -28,6 +30,7 @@ pub(crate) struct CreditGranted {
     batch(name = "grant_credits", over = "event")
 )]
 pub(crate) async fn grant_credit(tx: &mut PgTransaction<'_>, event: &CreditGranted) -> sqlx::Result<i64> {
+    repairs::check(tx, &event.id).await?;
     // `fetch_one` fails if the account does not exist. That error is retried, since the account may be created later.
     sqlx::query_scalar("UPDATE accounts SET cents = cents + $1 WHERE id = $2 RETURNING cents")
         .bind(event.cents)
@@ -36,7 +39,7 @@ pub(crate) async fn grant_credit(tx: &mut PgTransaction<'_>, event: &CreditGrant
         .await
 }
 
-/// Stores a dead letter that SQS would not move to a dead-letter queue.
+/// Stores a dead letter of a queue that has no redrive policy.
 pub(crate) async fn store_dead_letter(pool: &PgPool, id: &str, body: &str, error: &sqlx::Error) -> sqlx::Result<()> {
     sqlx::query("INSERT INTO sqs_dead_letters VALUES ($1, $2, $3) ON CONFLICT DO NOTHING")
         .bind(id)

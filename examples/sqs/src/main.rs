@@ -5,8 +5,8 @@
 //! ```
 //!
 //! The queue's redrive policy sets the attempt limit and the dead-letter queue. If it has none, the limit is
-//! `MAX_ATTEMPTS`, and dead letters go to the `sqs_dead_letters` table. So does a dead letter that would look like a
-//! duplicate when it is received again. `RETRY_DELAY_MS` sets the first delay.
+//! `MAX_ATTEMPTS`, and dead letters go to the `sqs_dead_letters` table. `RETRY_DELAY_MS` sets the first delay.
+//! With or without a policy, a message that needs a repair goes to `messages_to_repair`: see the examples' README.
 //!
 //! A poll that is dropped at shutdown can use up a receive. With a limit of 1, a good message can then become a dead
 //! letter without running, so follow [AWS's advice on `maxReceiveCount`][redrive].

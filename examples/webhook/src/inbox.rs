@@ -2,9 +2,9 @@
 //!
 //! The payload stays in the `inbox` table and the job carries only its id, because the queue logs what jobs carry.
 
-use consumer_support::with_database_timeout;
+use consumer_support::{repairs, with_database_timeout};
 use graphile_worker::{Cron, IntoTaskHandlerResult, TaskHandler, WorkerContext, WorkerOptions};
-use idempotent_runtime::Disposition;
+use idempotent_runtime::{Disposition, needs_repair};
 use serde::{Deserialize, Serialize};
 use sqlx::PgPool;
 use sqlx::types::Json;
@@ -107,10 +107,10 @@ impl TaskHandler for ProcessDelivery {
 
         match with_database_timeout(activity::count_event(pool, &delivery)).await {
             // If the process dies before this statement, the job runs again and `count_event` skips the duplicate.
-            Ok(_) => {
-                let delete = sqlx::query("DELETE FROM inbox WHERE id = $1").bind(&delivery.id);
-                with_database_timeout(delete.execute(pool)).await?;
-                Ok(())
+            Ok(_) => remove(pool, &delivery.id).await,
+            Err(error) if needs_repair(&error) => {
+                repairs::store(pool, &delivery.id, delivery.payload.as_bytes(), error).await;
+                remove(pool, &delivery.id).await
             }
             Err(error)
                 if Disposition::of(&error) == Disposition::DeadLetter || job_queue::is_last_attempt(&context) =>
@@ -121,6 +121,11 @@ impl TaskHandler for ProcessDelivery {
             Err(error) => Err(error),
         }
     }
+}
+
+async fn remove(pool: &PgPool, id: &str) -> sqlx::Result<()> {
+    with_database_timeout(sqlx::query("DELETE FROM inbox WHERE id = $1").bind(id).execute(pool)).await?;
+    Ok(())
 }
 
 async fn mark_dead_letter(pool: &PgPool, id: &str, error: &sqlx::Error) -> sqlx::Result<()> {

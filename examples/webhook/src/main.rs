@@ -16,6 +16,8 @@
 //! psql "$DATABASE_URL" -c 'SELECT id, last_error FROM inbox WHERE due_at IS NULL'
 //! cargo run -p webhook -- redrive
 //! ```
+//!
+//! A delivery that needs a repair moves to the table `messages_to_repair` instead: see the examples' README.
 
 mod activity;
 mod github;
@@ -26,7 +28,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use consumer_support::{load_timeout, run_until_shutdown, with_database_timeout};
+use consumer_support::{load_timeout, repairs, run_until_shutdown, with_database_timeout};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use sqlx::postgres::PgPoolOptions;
 use tokio::net::TcpListener;
@@ -60,6 +62,7 @@ async fn open_inbox() -> anyhow::Result<Inbox> {
     let pool = options.connect(&url).await.context("cannot connect to the database")?;
     idempotent_runtime::migrate(&pool).await?;
     job_queue::migrate(&pool).await?;
+    repairs::create_table(&pool).await?;
     with_database_timeout(sqlx::raw_sql(include_str!("schema.sql")).execute(&pool)).await?;
     Ok(Inbox { pool, max_attempts })
 }

@@ -175,3 +175,26 @@ async fn stalls_time_out_and_dead_letters_are_kept() {
     }
     assert_ne!(setup.consumer.count("keeping the existing `credits.dead`"), 0);
 }
+
+#[tokio::test]
+async fn a_message_that_needs_a_repair_is_kept_from_the_dead_letters_and_its_copy_does_not_run() {
+    let setup = start(1, Duration::from_millis(1)).await;
+    // The proxy makes the handler's statement a `COMMIT`.
+    let proxy = Proxy::start(setup.database.server.url()).await;
+    proxy.rewrite("UPDATE accounts", "COMMIT -- ounts");
+    let mut setup = setup.restart_with("DATABASE_URL", proxy.url()).await;
+    setup.publish_credits(0..1, ACCOUNT).await;
+    let to_repair = "SELECT count(*) FROM messages_to_repair WHERE key = 'credit-0'";
+    setup.database.wait_for(to_repair, 1).await;
+    let url = setup.database.server.url().to_owned();
+    setup = setup.restart_with("DATABASE_URL", &url).await;
+    setup.wait_until_settled(0, 0).await;
+    assert_eq!(setup.counts().await, "1 messages, 0 failing, 0 kills, 0 effects");
+
+    // After a `ROLLBACK`, there would be no claim to stop a copy.
+    setup.database.execute("DELETE FROM processed_messages").await;
+    setup.publish_credits(0..2, ACCOUNT).await;
+    setup.wait_until_settled(1, 1).await;
+    assert_eq!(setup.counts().await, "3 messages, 1 failing, 0 kills, 1 effects");
+    assert_eq!(setup.database.number(to_repair).await, 1);
+}

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use reqwest::StatusCode;
 use serde_json::json;
-use servers::{Database, Server};
+use servers::{Database, Proxy, Server};
 use sqlx::PgPool;
 
 use crate::receiver::{EVENT, INVALID_EVENT, Receiver, program, sign, status};
@@ -80,6 +80,38 @@ async fn failures_back_off_become_dead_letters_and_can_be_redriven() {
     receiver.wait_until_idle().await;
     assert!(receiver.dead_letters().await.is_empty());
     assert_eq!(receiver.effects().await, 2);
+}
+
+#[tokio::test]
+async fn a_redrive_leaves_a_delivery_that_needs_a_repair_and_runs_the_others() {
+    for ending in ["COMMIT   --", "ROLLBACK --"] {
+        let database = Database::postgres().await;
+        // The proxy makes the handler's statement end its transaction.
+        let proxy = Proxy::start(database.url()).await;
+        proxy.rewrite("INSERT INTO activity", &format!("{ending:20}"));
+        let mut receiver = Receiver::start(&database, &[("DATABASE_URL", proxy.url())]).await;
+        receiver.deliver("broken", EVENT).await;
+        receiver.wait_until_idle().await;
+        assert!(receiver.dead_letters().await.is_empty(), "{ending}");
+        receiver.service.terminate().await;
+
+        let receiver = Receiver::start(&database, &[]).await;
+        receiver.execute("ALTER TABLE activity ADD CONSTRAINT closed CHECK (false)").await;
+        receiver.deliver("other", EVENT).await;
+        receiver.wait_until_idle().await;
+        receiver.execute("ALTER TABLE activity DROP CONSTRAINT closed").await;
+        // Neither GitHub's redelivery nor a redrive of that copy may run it.
+        receiver.deliver("broken", EVENT).await;
+        receiver.wait_until_idle().await;
+        assert_eq!(receiver.effects().await, 0, "{ending}");
+        redrive(&database).await;
+        receiver.wait_until_idle().await;
+
+        assert_eq!(receiver.effects().await, 1, "{ending}");
+        let to_repair = sqlx::query_as("SELECT key, payload FROM messages_to_repair");
+        let to_repair: Vec<(String, Vec<u8>)> = to_repair.fetch_all(&receiver.pool).await.unwrap();
+        assert_eq!(to_repair, [("broken".to_owned(), EVENT.into())], "{ending}");
+    }
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use async_nats::jetstream;
 use async_nats::jetstream::stream::{self, RetentionPolicy, Stream};
-use consumer_support::{load_timeout, with_database_timeout, with_timeout};
+use consumer_support::{load_timeout, repairs, with_database_timeout, with_timeout};
 use graphile_worker::WorkerContext;
 use sqlx::PgPool;
 use sqlx::postgres::PgPoolOptions;
@@ -36,6 +36,7 @@ impl Bank {
         let pool = options.connect(&database_url).await.context("cannot connect to the database")?;
         idempotent_runtime::migrate(&pool).await?;
         job_queue::migrate(&pool).await?;
+        repairs::create_table(&pool).await?;
         with_database_timeout(sqlx::raw_sql(include_str!("schema.sql")).execute(&pool)).await?;
 
         let client = with_timeout(async_nats::connect(nats_url)).await.context("NATS does not answer")?;

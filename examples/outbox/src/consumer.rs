@@ -80,7 +80,7 @@ async fn first_attempt(bank: &Bank, message: &Message) -> anyhow::Result<()> {
 
     let Err(error) = process(bank, subject, payload).await else { return Ok(()) };
     if is_permanent(&error) || bank.max_attempts == 1 {
-        return dead_letters::publish(bank, subject, payload, &error).await;
+        return dead_letters::store(bank, subject, payload, &error).await;
     }
     enqueue_retry(bank, subject, str::from_utf8(payload)?).await
 }
@@ -116,7 +116,7 @@ impl TaskHandler for RetryMessage {
         let bank = Bank::of(&context);
         let result = match process(bank, &self.subject, self.payload.as_bytes()).await {
             Err(error) if is_permanent(&error) || job_queue::is_last_attempt(&context) => {
-                dead_letters::publish(bank, &self.subject, self.payload.as_bytes(), &error).await
+                dead_letters::store(bank, &self.subject, self.payload.as_bytes(), &error).await
             }
             result => result,
         };

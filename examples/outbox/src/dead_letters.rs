@@ -4,12 +4,25 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use async_nats::jetstream::consumer::pull;
-use consumer_support::with_timeout;
+use consumer_support::{repairs, with_timeout};
 use futures_util::TryStreamExt as _;
+use idempotent_runtime::needs_repair;
 
 use crate::bank::Bank;
 
-pub(crate) async fn publish(bank: &Bank, subject: &str, payload: &[u8], error: &anyhow::Error) -> anyhow::Result<()> {
+/// A payment or a deposit.
+#[derive(serde::Deserialize)]
+struct Transfer {
+    id: String,
+}
+
+/// Stores a dead letter. One that needs a repair goes to the database, where [`redrive`] does not look.
+pub(crate) async fn store(bank: &Bank, subject: &str, payload: &[u8], error: &anyhow::Error) -> anyhow::Result<()> {
+    if needs_repair(error.as_ref()) {
+        let transfer: Transfer = serde_json::from_slice(payload)?;
+        repairs::store(&bank.pool, &transfer.id, payload, error).await;
+        return Ok(());
+    }
     // The reason is only logged, because a header could push the message over the server's size limit.
     tracing::error!(subject, error = error.to_string(), "dead-lettering the message");
     bank.publish(format!("dead.{subject}"), payload.to_vec()).await

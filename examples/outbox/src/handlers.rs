@@ -4,6 +4,7 @@
 //! Even a deposit whose sender saw a timeout may have arrived.
 
 use anyhow::Context as _;
+use consumer_support::repairs;
 use idempotent_runtime::{Outcome, dead_letter, idempotent};
 use serde::Deserialize;
 use sqlx::PgTransaction;
@@ -31,8 +32,10 @@ pub(crate) async fn dispatch(bank: &Bank, subject: &str, payload: &[u8]) -> anyh
 }
 
 /// Debits the balance, and adds a deposit to the outbox. The claim, the debit and the deposit commit together.
+// Before you deploy a copy, give each handler a `consumer` with a name of your own.
 #[idempotent(key = "{payment.id}")]
 async fn pay(tx: &mut PgTransaction<'_>, bank: &Bank, payment: &Payment) -> anyhow::Result<()> {
+    repairs::check(tx, &payment.id).await?;
     if !BANKS.contains(&payment.to.as_str()) {
         return Err(dead_letter(format!("unknown bank {:?}", payment.to)).into());
     }
@@ -50,6 +53,7 @@ async fn pay(tx: &mut PgTransaction<'_>, bank: &Bank, payment: &Payment) -> anyh
 /// Credits a deposit from the other bank.
 #[idempotent(key = "{deposit.id}", consumer = "outbox.take")]
 async fn credit(tx: &mut PgTransaction<'_>, deposit: &Deposit) -> anyhow::Result<()> {
+    repairs::check(tx, &deposit.id).await?;
     if deposit.cents < 0 {
         return Err(dead_letter("`cents` must not be negative").into());
     }

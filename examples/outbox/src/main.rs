@@ -17,7 +17,8 @@
 //! Failures are tried `MAX_ATTEMPTS` times (default: 12). After that, an incoming message moves to `dead.{subject}`,
 //! as an invalid one does immediately, and an outgoing deposit stays in the `outbox` table. A message that keeps
 //! killing the process stays in `graphile_worker.jobs`. To retry all of them, run
-//! `cargo run -p outbox -- redrive` with the same settings.
+//! `cargo run -p outbox -- redrive` with the same settings. It leaves a message that needs a repair, which goes to the
+//! table `messages_to_repair`: see the examples' README.
 
 mod bank;
 mod consumer;
@@ -28,11 +29,11 @@ mod outbox;
 use std::env;
 
 use consumer_support::run_until_shutdown;
-use graphile_worker::{Cron, TaskHandler as _, WorkerOptions};
+use graphile_worker::{TaskHandler as _, WorkerOptions};
 
 use crate::bank::Bank;
 use crate::consumer::RetryMessage;
-use crate::outbox::{PublishDeposit, SweepOutbox};
+use crate::outbox::PublishDeposit;
 
 const USAGE: &str = "Usage: outbox [redrive]
 
@@ -54,15 +55,9 @@ async fn main() -> anyhow::Result<()> {
 async fn serve(bank: &Bank) -> anyhow::Result<()> {
     // The consumer retries forever, so report a configuration error before starting it.
     consumer::create(bank).await?;
-    outbox::enqueue_missing_jobs(bank).await?;
 
     let define_jobs = |options: WorkerOptions| {
-        options
-            .add_extension(bank.clone())
-            .define_job::<PublishDeposit>()
-            .define_job::<RetryMessage>()
-            .define_job::<SweepOutbox>()
-            .with_cron(Cron::every_minute::<SweepOutbox>())
+        options.add_extension(bank.clone()).define_job::<PublishDeposit>().define_job::<RetryMessage>()
     };
     run_until_shutdown(async |shutdown| {
         println!("{} is open", bank.name);
@@ -75,7 +70,8 @@ async fn serve(bank: &Bank) -> anyhow::Result<()> {
 
 async fn redrive(bank: &Bank) -> anyhow::Result<()> {
     let messages = dead_letters::redrive(bank).await?;
-    let jobs = job_queue::redrive(&bank.pool, &[PublishDeposit::IDENTIFIER, RetryMessage::IDENTIFIER]).await?;
+    let exhausted = job_queue::redrive(&bank.pool, &[PublishDeposit::IDENTIFIER, RetryMessage::IDENTIFIER]).await?;
+    let jobs = exhausted + outbox::enqueue_missing_jobs(bank).await?;
     println!("redrove {messages} messages and {jobs} jobs");
     Ok(())
 }

@@ -54,8 +54,8 @@ impl TaskHandler for PublishDeposit {
     }
 }
 
-/// Adds a job for each row that has none, such as rows written by a version without the queue.
-pub(crate) async fn enqueue_missing_jobs(bank: &Bank) -> sqlx::Result<()> {
+/// Adds a job for each row that has none, as after a cleanup of the queue's failed jobs. Returns their number.
+pub(crate) async fn enqueue_missing_jobs(bank: &Bank) -> sqlx::Result<u64> {
     // `unsafe_dedupe` keeps a job that was added concurrently, and does not take an advisory lock for each row.
     let enqueue = sqlx::query(
         "SELECT graphile_worker.add_job(
@@ -68,18 +68,5 @@ pub(crate) async fn enqueue_missing_jobs(bank: &Bank) -> sqlx::Result<()> {
     )
     .bind(PublishDeposit::IDENTIFIER)
     .bind(bank.max_attempts);
-    with_database_timeout(enqueue.execute(&bank.pool)).await?;
-    Ok(())
-}
-
-/// Picks up rows that other instances leave behind during a rolling upgrade.
-#[derive(Deserialize, Serialize)]
-pub(crate) struct SweepOutbox;
-
-impl TaskHandler for SweepOutbox {
-    const IDENTIFIER: &'static str = "sweep_outbox";
-
-    async fn run(self, context: WorkerContext) -> impl IntoTaskHandlerResult {
-        enqueue_missing_jobs(Bank::of(&context)).await
-    }
+    Ok(with_database_timeout(enqueue.execute(&bank.pool)).await?.rows_affected())
 }

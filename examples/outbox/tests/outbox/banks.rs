@@ -30,6 +30,14 @@ impl Bank {
         Self { name, service, pool, redrive: program().arg("redrive") }
     }
 
+    /// Restarts the bank with another `DATABASE_URL`.
+    pub(crate) async fn reconnect(mut self, url: &str) -> Self {
+        self.service.terminate().await;
+        self.service = self.service.env("DATABASE_URL", url);
+        self.service.start_until("is open").await;
+        self
+    }
+
     pub(crate) async fn execute(&self, sql: &'static str) {
         sqlx::raw_sql(sql).execute(&self.pool).await.unwrap();
     }

@@ -1,11 +1,10 @@
-//! Transfers money between banks under kills, failures, outages and upgrades.
+//! Transfers money between banks under kills, failures and outages.
 
 mod banks;
 
 use std::time::{Duration, Instant};
 
-use servers::{Database, Server, eventually};
-use sqlx::PgPool;
+use servers::{Database, Proxy, Server, eventually};
 
 use crate::banks::{Bank, Client};
 
@@ -112,6 +111,35 @@ async fn failures_back_off_become_dead_letters_and_can_be_redriven() {
 }
 
 #[tokio::test]
+async fn a_redrive_leaves_a_message_that_needs_a_repair_and_runs_the_others() {
+    for ending in ["COMMIT   --", "ROLLBACK --"] {
+        let (database, nats) = (Database::postgres().await, Server::nats().await);
+        let url = database.url().to_owned();
+        let north = Bank::open("north", database, &nats, 1).await;
+        let client = Client::connect(&nats).await;
+        north.execute("DELETE FROM balance").await;
+        client.pay(1, "north", "south", 5).await;
+        client.pay(2, "north", "south", 70).await;
+        client.wait_until_idle(&[&north]).await;
+        north.execute("INSERT INTO balance VALUES (100000)").await;
+
+        // A second copy of the first payment ends its transaction in place of the debit, and then adds its deposit.
+        let proxy = Proxy::start(&url).await;
+        proxy.rewrite("UPDATE balance", &format!("{ending:14}"));
+        let north = north.reconnect(proxy.url()).await;
+        client.pay(1, "north", "south", 5).await;
+        client.wait_until_idle(&[&north]).await;
+        assert_eq!((client.count("dead.>").await, client.count("south.*").await), (2, 1), "{ending}");
+
+        let mut north = north.reconnect(&url).await;
+        assert!(north.redrive().await.contains("redrove 2 messages and 0 jobs"));
+        client.wait_until_idle(&[&north]).await;
+        assert_eq!((north.balance_change().await, client.count("south.*").await), (-70, 2), "{ending}");
+        assert_eq!(north.number("SELECT count(*) FROM messages_to_repair WHERE key = '1'").await, 1, "{ending}");
+    }
+}
+
+#[tokio::test]
 async fn a_deposit_that_cannot_be_published_is_kept_for_redrive() {
     let mut nats = Server::nats().await;
     let mut north = Bank::open("north", Database::postgres().await, &nats, 1).await;
@@ -176,9 +204,9 @@ async fn shutdown_finishes_and_acknowledges_the_running_message() {
 }
 
 #[tokio::test]
-async fn rows_written_without_the_queue_are_picked_up() {
+async fn a_redrive_publishes_the_deposits_whose_jobs_were_deleted() {
     let nats = Server::nats().await;
-    let south = open("south", &nats).await;
+    let (mut north, south) = (open("north", &nats).await, open("south", &nats).await);
     // One deposit was already credited, but its sender stopped before deleting the row.
     south
         .execute(
@@ -186,28 +214,15 @@ async fn rows_written_without_the_queue_are_picked_up() {
              VALUES ('outbox.take', '', '00000000-0000-0000-0000-000000000001', now() + interval '1 day', 1)",
         )
         .await;
-    let database = Database::postgres().await;
-    sqlx::raw_sql(
-        "CREATE TABLE outbox (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), recipient text NOT NULL, cents bigint NOT NULL);
-         INSERT INTO outbox VALUES ('00000000-0000-0000-0000-000000000001', 'south', 1), (DEFAULT, 'south', 20)",
-    )
-    .execute(&PgPool::connect(database.url()).await.unwrap())
-    .await
-    .unwrap();
-
-    let north = Bank::open("north", database, &nats, 12).await;
-    let client = Client::connect(&nats).await;
-    client.wait_until_idle(&[&north, &south]).await;
-    assert_eq!(south.balance_change().await, 20);
-
-    // Runs the sweep now instead of at the next full minute.
     north
         .execute(
-            "INSERT INTO outbox VALUES (DEFAULT, 'south', 300); SELECT graphile_worker.add_job('sweep_outbox', 'null')",
+            "INSERT INTO outbox VALUES ('00000000-0000-0000-0000-000000000001', 'south', 1), (DEFAULT, 'south', 20)",
         )
         .await;
-    client.wait_until_idle(&[&north, &south]).await;
-    assert_eq!((south.balance_change().await, north.number("SELECT count(*) FROM outbox").await), (320, 0));
+
+    assert!(north.redrive().await.contains("redrove 0 messages and 2 jobs"));
+    Client::connect(&nats).await.wait_until_idle(&[&north, &south]).await;
+    assert_eq!((south.balance_change().await, north.number("SELECT count(*) FROM outbox").await), (20, 0));
 }
 
 #[tokio::test]

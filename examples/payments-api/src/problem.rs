@@ -3,7 +3,7 @@
 use axum::extract::rejection::JsonRejection;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use idempotent_runtime::{Disposition, Error, http_status};
+use idempotent_runtime::{Disposition, Error, http_status, needs_repair};
 use serde_json::json;
 
 pub(crate) struct Problem {
@@ -43,9 +43,7 @@ impl From<sqlx::Error> for Problem {
             Some(Error::FingerprintMismatch { .. }) => {
                 (status, "a request with this key has taken effect, and its content was different: check the account")
             }
-            Some(Error::TransactionLost { .. }) if Disposition::of(&error) == Disposition::DeadLetter => {
-                (status, "the payment may have been made: check the account")
-            }
+            _ if needs_repair(&error) => (status, "the payment may have been made: check the account"),
             // The response echoes the request's `metadata`, so here the request is at fault.
             Some(Error::ValueTooLarge { .. }) => {
                 (StatusCode::PAYLOAD_TOO_LARGE, "the response is too large to store: keep `metadata` under 750 kB")

@@ -71,6 +71,7 @@ async fn post_payment(
 /// Makes the payment and builds the response. `Ok` is stored for replay; `Err` rolls back and leaves the key unused.
 ///
 /// Without a retention, the stored responses would stay for good. It must outlast the clients' retries.
+// Before you deploy a copy, add a `consumer` with a name of your own.
 #[idempotent(
     key = "{request.key}",
     sender = "{request.account}",

@@ -14,7 +14,7 @@ use std::num::NonZeroU32;
 
 use anyhow::Context as _;
 use consumer_support::{load_timeout, with_database_timeout, with_timeout};
-use idempotent_runtime::{Disposition, Outcome, dead_letter, idempotent};
+use idempotent_runtime::{Disposition, Outcome, dead_letter, idempotent, needs_repair};
 use sea_orm::ActiveValue::{NotSet, Set};
 use sea_orm::{ActiveModelTrait as _, ConnectionTrait as _, Database, DbErr, EntityTrait as _, QuerySelect as _};
 use sqlx::PgTransaction;
@@ -29,6 +29,7 @@ struct Order {
 }
 
 /// Reserves stock for an order, and returns the remaining stock.
+// Before you deploy a copy, add a `consumer` with a name of your own.
 #[idempotent(key = "{order.id}", fingerprint = "{order.sku}/{order.quantity}")]
 async fn reserve(tx: &mut PgTransaction<'_>, order: &Order) -> Result<i64, adapter::Error> {
     let db = adapter::Connection::new(tx);
@@ -80,6 +81,9 @@ async fn main() -> anyhow::Result<()> {
         Err(error) => {
             let advice = match Disposition::of(&error) {
                 Disposition::Retry => "the order failed and can be retried",
+                Disposition::DeadLetter if needs_repair(&error) => {
+                    "part of the order may be stored, so it needs a repair"
+                }
                 Disposition::DeadLetter => "the order was rejected",
             };
             return Err(error).context(advice);

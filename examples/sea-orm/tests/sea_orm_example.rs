@@ -8,7 +8,7 @@ mod entities;
 use idempotent_runtime::{Disposition, Outcome, idempotent};
 use sea_orm::ActiveValue::Set;
 use sea_orm::{ConnectionTrait as _, DbErr, EntityTrait as _, PaginatorTrait as _};
-use servers::{Database, Service, eventually};
+use servers::{Database, Proxy, Service, eventually};
 use sqlx::{PgPool, PgTransaction};
 
 use crate::entities::{product, reservation};
@@ -84,6 +84,18 @@ async fn an_order_that_is_rerun_after_a_purge_reserves_nothing() {
         idempotent_runtime::purge(&pool).await.unwrap();
     }
     assert_eq!(number(&pool, "SELECT stock FROM products").await, 997);
+}
+
+#[tokio::test]
+async fn an_order_that_commits_early_is_not_reported_as_rejected() {
+    let (database, _) = set_up().await;
+    let proxy = Proxy::start(database.url()).await;
+    proxy.rewrite(r#"UPDATE "products""#, "COMMIT --        ");
+    let program = Service::new(env!("CARGO_BIN_EXE_sea-orm-example")).env("DATABASE_URL", proxy.url());
+    let mut order = program.arg("order-1").arg("book").arg("3");
+    order.start();
+    assert!(!order.wait().await.success());
+    assert_eq!((order.count("needs a repair"), order.count("was rejected")), (1, 0));
 }
 
 /// Replaces all products with one, through every method of the adapter.

@@ -55,9 +55,10 @@ async fn wait_for_partition(consumer: &mut Service) -> i32 {
 
 #[tokio::test]
 async fn a_busy_consumer_loses_nothing() {
-    let (mut setup, consumer, failover) = Failover::prepare().await;
+    let (mut setup, mut consumer, failover) = Failover::prepare().await;
     setup.send(10..150);
-    setup.database.wait_for(ENTRIES, 100).await;
+    // Rows would not be enough: a commit whose reply the consumer never got is no loss to report.
+    consumer.wait_for(": processed", 100).await;
     let _address = failover.run(&mut setup).await;
 
     setup.send(150..160);

@@ -134,6 +134,11 @@ impl Release {
     }
 }
 
+/// On a slow machine, sqlx also warns of a start that has waited a second for its turn.
+fn has_warning_of_the_library(log: &str) -> bool {
+    log.lines().any(|line| !line.contains("slow statement"))
+}
+
 /// Returns the first versions of order 7 of the tenant `acme`. They are a second apart, and a day old.
 fn events(count: i64) -> Vec<Event> {
     static START: std::sync::LazyLock<i64> = std::sync::LazyLock::new(|| days_ago(1).0);

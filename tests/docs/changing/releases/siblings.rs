@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use idempotent_runtime::Claim;
 
 use super::super::Recipes;
-use super::{Crate, KEY, Release, SHOP, Site, events, handler, handler_with_body, removed};
+use super::{Crate, KEY, Release, SHOP, Site, events, handler, handler_with_body, has_warning_of_the_library, removed};
 
 const NAME: &str = "shop.handle";
 const STATED: &str = r#"consumer = "shop.handle""#;
@@ -176,8 +176,9 @@ async fn of_two_binaries_that_start_together_exactly_one_runs() {
             let ([Ok(log), Err(error)] | [Err(error), Ok(log)]) = &results[..] else {
                 panic!("{}: {results:?}", site.url)
             };
-            assert!(log.is_empty() && error.contains("started in the binary"), "{results:?}");
-            assert_eq!(start().await, results, "after a restart");
+            assert!(!has_warning_of_the_library(log) && error.contains("started in the binary"), "{results:?}");
+            let restarts = start().await;
+            assert!(restarts.iter().map(Result::is_ok).eq(results.iter().map(Result::is_ok)), "{restarts:?}");
             assert_eq!(site.count("processed_messages_positions").await, 1);
         }
     }

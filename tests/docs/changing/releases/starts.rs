@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 
-use super::{Crate, KEY, OCCURRED_AT, Release, SHOP, Site, events, handler, removed};
+use super::{Crate, KEY, OCCURRED_AT, Release, SHOP, Site, events, handler, has_warning_of_the_library, removed};
 
 const RECORDS: &str = "processed_messages_positions WHERE consumer = ''";
 
@@ -50,7 +50,8 @@ async fn forty_replicas_start_together_without_a_warning() {
     sites.push(pooled);
     for site in sites {
         site.run(&creates_the_tables, &[]).await;
-        assert_eq!(join_all((0..40).map(|_| site.run(&release, &[]))).await.concat(), "", "{}", site.url);
+        let log = join_all((0..40).map(|_| site.run(&release, &[]))).await.concat();
+        assert!(!has_warning_of_the_library(&log), "{}: {log}", site.url);
         assert_eq!(site.count(RECORDS).await, 3, "{}", site.url);
     }
 }

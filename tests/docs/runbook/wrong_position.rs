@@ -1,6 +1,6 @@
 //! The mistakes in "With a sequence" that would repeat or lose an entry of a ledger. Each fails, or the check shows it.
 
-use idempotent_runtime::{Claim, Outcome, deliver, migrate};
+use idempotent_runtime::{Claim, Outcome, Ties, deliver, migrate};
 use sqlx::mysql::MySqlConnectOptions;
 use sqlx::{AssertSqlSafe, ColumnIndex, Decode, Executor, MySqlPool, Pool, Row as _, Type};
 
@@ -101,17 +101,20 @@ where
         assert_eq!(self.entries().await, [1, 2, 3, 4]);
     }
 
-    /// No row can contradict a first position, so only the call of the handler shows that it is wrong.
+    /// No row can contradict a first position. The page's check is a delivery on a copy, for which this database stands.
     async fn check_wrong_first_position(&self) {
-        for (claim, entries) in [
-            (entry(ACCOUNT, 1), &[1][..]),
-            (entry(STORED_ACCOUNT, 1), &[1, 1]),
-            (entry(ACCOUNT, 1).sender("globex"), &[1, 1]),
-        ] {
-            self.start_with(&[]).await;
-            self.repair("INSERT INTO entries VALUES (1)", &claim, None, 1).await.unwrap();
-            self.send(&[1]).await;
-            assert_eq!(self.entries().await, entries);
+        let keyed = Claim::new(CONSUMER, "entry-1").unwrap().sender(TENANT).sequence(ACCOUNT, 1).ties(Ties::Skip);
+        for message in [entry(ACCOUNT, 1), entry(ACCOUNT, 1).consecutive_from(1), keyed] {
+            for (claim, expected) in [
+                (entry(ACCOUNT, 1), Outcome::Stale),
+                (entry(STORED_ACCOUNT, 1), Outcome::Processed(())),
+                (entry(ACCOUNT, 1).sender("globex"), Outcome::Processed(())),
+            ] {
+                self.start_with(&[]).await;
+                self.repair("DELETE FROM processed_messages", &claim, None, 1).await.unwrap();
+                let delivery = deliver(&self.pool, &message, async |_| Ok::<_, sqlx::Error>(()));
+                assert_eq!(Box::pin(delivery).await.unwrap(), expected);
+            }
         }
     }
 

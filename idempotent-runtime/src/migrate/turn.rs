@@ -23,14 +23,16 @@ pub(super) async fn begin_in_turn<'c, DB: Database>(
         cleanup.unlock = DB::UNLOCK;
         DB::lock(connection, "", LOCK_WAIT).await?;
     }
+    // A test's pool may keep its connection in a transaction. That would keep the lock, and its isolation level is fixed.
+    let is_outermost = !connection.is_in_transaction();
     let mut transaction = connection.begin().await?;
-    if let Some(sql) = DB::PREPARE_RECORDING {
+    if is_outermost && let Some(sql) = DB::PREPARE_RECORDING {
         execute::<DB>(&mut transaction, sql).await?;
     }
     if let Some(schema) = schema {
         DB::use_schema(&mut transaction, schema).await?;
     }
-    if DB::UNLOCK.is_none() {
+    if is_outermost && DB::UNLOCK.is_none() {
         // On PostgreSQL, a wait that fails aborts the transaction around it.
         let mut nested = transaction.begin().await?;
         let has_lock = DB::lock(&mut nested, "", LOCK_WAIT).await?;

@@ -12,7 +12,7 @@ use crate::suite::harness::{World, beginning_with};
 
 #[tokio::test]
 async fn replicas_record_a_handler_once_and_without_a_warning_at_any_isolation_level() {
-    for &setting in ["SELECT 1"].iter().chain(crate::ISOLATION) {
+    for &setting in [crate::SET_LIMIT].iter().chain(crate::ISOLATION) {
         let world = World::with(beginning_with(setting)).await;
         earlier_version(&world, &[KEYED], &[]).await;
         drop(try_join_all((0..8).map(|_| world.pool.acquire())).await.unwrap());

@@ -28,8 +28,8 @@ pub static IDEMPOTENT_RUNTIME_REMOVED: [Removal];
 /// States that a consumer name is out of use, so that [`migrate`](crate::migrate) does not take later handlers for renames of it.
 ///
 /// When you [remove a handler](crate::guide::changing#remove-a-handler), put this line into each program that had it.
-/// `migrate` fails if a program has both, so keep the line out of any library that a program with the handler links, and
-/// delete it only if its program gets that handler back.
+/// `migrate` fails if a handler of the program has the name. So do not put the line into a library that such a program links,
+/// and delete it only if its program gets that handler back.
 ///
 /// **It does not rename a handler.** If the work runs under another name, its old messages run again.
 ///

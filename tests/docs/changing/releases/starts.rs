@@ -57,6 +57,20 @@ async fn forty_replicas_start_together_without_a_warning() {
 }
 
 #[tokio::test]
+async fn of_two_releases_that_start_together_with_an_unconfirmed_edit_exactly_one_runs() {
+    let releases = [release("acme", 1), release("{event.tenant}", 1)];
+    for site in Site::all().await {
+        site.run(&releases[0], &[]).await;
+        for _ in 0..10 {
+            site.execute("DELETE FROM processed_messages_positions").await;
+            let results = join_all(releases.iter().map(|release| site.try_run(release, &[]))).await;
+            let ([Ok(_), Err(error)] | [Err(error), Ok(_)]) = &results[..] else { panic!("{}: {results:?}", site.url) };
+            assert!(error.contains("`revision = 2`"), "{error}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_rollback_is_compared_with_the_highest_revision_of_its_crate() {
     let (first, same_shape, edited) = (release("acme", 1), release("acme", 2), release("{event.tenant}", 3));
     let reverted = release("acme", 4);

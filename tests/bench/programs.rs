@@ -8,7 +8,7 @@ use std::{env, fs};
 
 use crate::Result;
 
-const RELEASE: &str = "551499e3";
+const RELEASE: &str = "c58aa36c";
 const SOURCES: &str = env!("CARGO_MANIFEST_DIR");
 
 pub(crate) fn target_directory() -> Result<PathBuf> {

@@ -1,5 +1,7 @@
 //! The data of format 6.
 
+use std::collections::BTreeSet;
+
 use idempotent_runtime::migrate;
 
 use crate::golden::format6::{NAMES, deliver_all};
@@ -21,10 +23,12 @@ async fn stored_definitions_reveal_an_edit<DB: Engine>() {
 
 async fn stored_rows_stay_effective<DB: Engine>() {
     let db = TestDb::<DB>::load("format6").await;
-    let before = (db.run(DB::DESCRIBE).await, db.contents().await, db.records(&NAMES).await);
+    let before = (db.run(DB::DESCRIBE).await, db.contents().await);
+    let records = db.records(&NAMES).await;
     migrate(&db.pool).await.unwrap();
     assert_eq!(deliver_all(&db.pool).await.unwrap(), ["duplicate", "duplicate", "stale"]);
-    assert_eq!((db.run(DB::DESCRIBE).await, db.contents().await, db.records(&NAMES).await), before);
+    assert_eq!((db.run(DB::DESCRIBE).await, db.contents().await), before);
+    assert!(db.records(&NAMES).await.is_superset(&records));
 }
 
 async fn new_rows_equal_the_released_ones<DB: Engine>() {
@@ -33,5 +37,11 @@ async fn new_rows_equal_the_released_ones<DB: Engine>() {
     assert_eq!(deliver_all(&new.pool).await.unwrap(), ["processed"; 3]);
     assert_eq!(new.run(DB::DESCRIBE).await, released.run(DB::DESCRIBE).await);
     assert_eq!(new.contents().await, released.contents().await);
-    assert_eq!(new.records(&NAMES).await, released.records(&NAMES).await);
+    // The releases of this format read a crate's name up to a colon, and must then find their own records.
+    let records = new.records(&NAMES).await;
+    let as_read = records.iter().map(|record| match record.split_once(':') {
+        Some((start, rest)) => format!("{start}|{}", rest.split_once('|').unwrap().1),
+        None => record.clone(),
+    });
+    assert_eq!(as_read.collect::<BTreeSet<_>>(), released.records(&NAMES).await);
 }

@@ -32,6 +32,18 @@ fn assert_is_rejected(options: &[&str], message: &str) {
 }
 
 #[test]
+fn only_a_default_name_needs_a_package() {
+    let expand = |options: &str| {
+        let item = "async fn r#match(_tx: &mut PgConnection, id: u8) -> Result<(), E> {}";
+        idempotent(options.parse().unwrap(), item.parse().unwrap(), "").to_string()
+    };
+    let refused = expand(KEY);
+    assert!(refused.contains("compile_error") && refused.contains(r#"`consumer = \".match\"`"#), "{refused}");
+    let stated = expand(&format!(r#"{KEY}, consumer = ".match""#));
+    assert!(stated.contains("__private :: register"), "{stated}");
+}
+
+#[test]
 fn each_value_reaches_the_runtime() {
     for (option, expected) in [
         ("", "retention:::core::option::Option::None,"),

@@ -54,10 +54,13 @@ macro_rules! removed {
     };
 }
 
+pub(super) fn is_removed(name: &str) -> bool {
+    IDEMPOTENT_RUNTIME_REMOVED.iter().any(|removal| removal.consumer == name)
+}
+
 /// Fails if a handler has a name that the program states as removed.
 pub(super) fn check_removed_names(handlers: &[&Registration]) -> sqlx::Result<()> {
-    let mut removed = IDEMPOTENT_RUNTIME_REMOVED.iter().map(|removal| removal.consumer);
-    let Some(name) = removed.find(|&name| handlers.iter().any(|entry| entry.handler.consumer == name)) else {
+    let Some(name) = handlers.iter().map(|entry| entry.handler.consumer).find(|name| is_removed(name)) else {
         return Ok(());
     };
     Err(not_migrated(format!(

@@ -4,19 +4,16 @@
 
 use std::collections::BTreeSet;
 
-use super::records::Record;
+use super::records::{Record, is_superseded};
 use super::refusal::{forget_a_draft, in_schema};
+use super::removed_names::is_removed;
 use crate::catalog::Registration;
 use crate::store::schema::tables::not_migrated;
 
-/// Fails if a new name seems to replace a recorded one. `in_program` has the program's names, including the removed ones.
-pub(super) fn check_renames(
-    handlers: &[&Registration],
-    in_program: &[Record],
-    recorded: &[Record],
-    schema: Option<&str>,
-) -> sqlx::Result<()> {
-    let suspects = find_suspects(handlers, in_program, recorded);
+/// Fails if a new name seems to replace a recorded one.
+pub(super) fn check_renames(handlers: &[&Registration], recorded: &[Record], schema: Option<&str>) -> sqlx::Result<()> {
+    let new = handlers.iter().filter(|entry| !recorded.iter().any(|old| old.name == entry.handler.consumer));
+    let suspects: Vec<_> = new.filter_map(|entry| Suspect::find(entry, handlers, recorded)).collect();
     if suspects.is_empty() { Ok(()) } else { Err(not_migrated(describe_renames(&suspects, schema))) }
 }
 
@@ -24,40 +21,43 @@ pub(super) fn check_renames(
 struct Suspect<'a> {
     name: &'static str,
     has_default_name: bool,
-    old_names: BTreeSet<&'a str>,
+    /// The old names that the program lacks.
+    missing: BTreeSet<&'a str>,
+    /// Those that it still has, as a copy in a new package may.
+    linked: BTreeSet<&'a str>,
 }
 
-fn find_suspects<'a>(handlers: &[&Registration], in_program: &[Record], recorded: &'a [Record]) -> Vec<Suspect<'a>> {
-    let missing = recorded.iter().filter(|old| !has_name(in_program, &old.name));
-    let missing: Vec<_> = missing.filter(|old| !recorded.iter().any(|other| old.is_superseded_by(other))).collect();
-    let mut suspects = Vec::new();
-    for new in handlers.iter().filter(|entry| !has_name(recorded, entry.handler.consumer)) {
-        let replaced = missing.iter().filter(|old| may_replace(new, old));
-        let old_names: BTreeSet<_> = replaced.map(|old| old.name.as_str()).collect();
-        if !old_names.is_empty() {
-            let has_default_name = new.handler.has_default_name;
-            suspects.push(Suspect { name: new.handler.consumer, has_default_name, old_names });
-        }
+impl<'a> Suspect<'a> {
+    fn find(new: &Registration, handlers: &[&Registration], recorded: &'a [Record]) -> Option<Self> {
+        let is_linked = |name: &str| handlers.iter().any(|entry| entry.handler.consumer == name);
+        let replaced = recorded.iter().filter(|old| {
+            may_have_changed_package(new, old) || (may_be_renamed_in_package(new, old) && !is_linked(&old.name))
+        });
+        let replaced = replaced.filter(|old| !is_removed(&old.name) && !is_superseded(old, recorded));
+        let (linked, missing): (BTreeSet<_>, BTreeSet<_>) =
+            replaced.map(|old| old.name.as_str()).partition(|name| is_linked(name));
+        let (name, has_default_name) = (new.handler.consumer, new.handler.has_default_name);
+        (!missing.is_empty() || !linked.is_empty()).then_some(Self { name, has_default_name, missing, linked })
     }
-    suspects
 }
 
-fn has_name(records: &[Record], name: &str) -> bool {
-    records.iter().any(|record| record.name == name)
+/// Returns whether a default name differs from a recorded one only in its package.
+fn may_have_changed_package(new: &Registration, old: &Record) -> bool {
+    let function = |name| str::split_once(name, '.').map(|(_, function)| function);
+    new.handler.has_default_name && function(&old.name) == function(new.handler.consumer)
 }
 
-fn may_replace(new: &Registration, old: &Record) -> bool {
-    // The package's other binaries have handlers of their own.
-    let is_same_crate = old.may_be_from_crate_of(new);
-    if !new.handler.has_default_name {
-        return is_same_crate && old.name == new.handler.default_name;
+/// Returns whether the function may have had a recorded name in its own package.
+///
+/// The package's other binaries have handlers of their own, but code often moves between `src/main.rs` and `src/lib.rs`.
+fn may_be_renamed_in_package(new: &Registration, old: &Record) -> bool {
+    if new.handler.has_default_name {
+        let package = |name| str::split_once(name, '.').map(|(package, _)| package);
+        return package(&old.name) == package(new.handler.consumer) && old.may_have_crate_name_of(new);
     }
-    match (old.name.split_once('.'), new.handler.consumer.split_once('.')) {
-        (Some((old_package, old_function)), Some((package, function))) => {
-            old_function == function || (old_package == package && is_same_crate)
-        }
-        _ => false,
-    }
+    // Two crates that state their names may each have a function with one name, and start in either order.
+    let is_near = if old.is_stated() { old.may_be_from_crate_of(new) } else { old.may_have_crate_name_of(new) };
+    old.name == new.handler.default_name && is_near
 }
 
 /// Returns the text of the refusal.
@@ -65,27 +65,41 @@ fn may_replace(new: &Registration, old: &Record) -> bool {
 /// The old name would skip the messages of other work, and the new one would repeat those of the same. So the question that
 /// decides between them comes before any line to copy.
 fn describe_renames(suspects: &[Suspect<'_>], schema: Option<&str>) -> String {
+    let quoted = |names| alternatives(names, |old| format!("`{old}`"));
+    let as_consumer = |names| alternatives(names, |old| format!("`consumer = {old:?}`"));
     let mut sentences =
         vec![format!("a handler may have been renamed, and would then run old messages again{}", in_schema(schema))];
-    for Suspect { name, has_default_name, old_names } in suspects {
-        sentences.push(format!(
-            "Does `{name}` do the work of {}? If so, give it {}, unless you have moved its claims or it has had a real \
-             message under the new name",
-            alternatives(old_names, |old| format!("`{old}`")),
-            alternatives(old_names, |old| format!("`consumer = {old:?}`"))
-        ));
+    for Suspect { name, has_default_name, missing, linked } in suspects {
+        if !linked.is_empty() {
+            sentences.push(format!(
+                "Does `{name}` do the work of {}, which this program also has? If so, call that handler instead, or \
+                 delete it and give this one {}",
+                quoted(linked),
+                as_consumer(linked)
+            ));
+        }
+        if !missing.is_empty() {
+            sentences.push(format!(
+                "Does `{name}` do the work of {}? If so, give it {}, unless you have moved its claims or it has had a \
+                 real message under the new name",
+                quoted(missing),
+                as_consumer(missing)
+            ));
+        }
         sentences.push(if *has_default_name {
             format!("If it does none of that work, give it `consumer = {name:?}`")
         } else {
             "If it does none of that work, keep its `consumer` and rename its function".to_owned()
         });
     }
-    let missing = suspects.iter().flat_map(|suspect| &suspect.old_names).copied().collect();
-    sentences.push(format!(
-        "If the old work is gone, or you have moved or deleted its claims on purpose, add {} instead",
-        alternatives(&missing, |old| format!("`idempotent_runtime::removed!({old:?});`"))
-    ));
-    sentences.push(forget_a_draft(&alternatives(&missing, |old| format!("`{old}`"))));
+    let missing: BTreeSet<_> = suspects.iter().flat_map(|suspect| &suspect.missing).copied().collect();
+    if !missing.is_empty() {
+        sentences.push(format!(
+            "If the old work is gone, or you have moved or deleted its claims on purpose, add {} instead",
+            alternatives(&missing, |old| format!("`idempotent_runtime::removed!({old:?});`"))
+        ));
+        sentences.push(forget_a_draft(&quoted(&missing)));
+    }
     sentences.push("Otherwise read \"Rename a handler\" in `idempotent_runtime::guide::changing`".to_owned());
     sentences.join(". ")
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `delivery` | the state that the steps share |
 //! | `validation` | rejects a claim that cannot be used |
+//! | `default_names` | rejects every claim until `migrate` has checked the default names |
 //! | `attempt`, `waiting` | get a connection, begin, and retry while another delivery holds the claim |
 //! | `claims`, `duplicates`, `input_order`, `sequence`, `expiry` | insert the claims, and decide which messages run |
 //! | `commit` | commit or roll back |
@@ -16,6 +17,7 @@ pub(crate) mod attempt;
 pub(crate) mod batch;
 mod claims;
 pub(crate) mod commit;
+pub(crate) mod default_names;
 pub(crate) mod delivery;
 mod duplicates;
 mod expiry;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use servers::{Database, Server};
-use sqlx::{AssertSqlSafe, Executor as _, PgPool};
+use sqlx::{AssertSqlSafe, Executor as _, PgPool, SqlitePool};
 use url::Url;
 
 use crate::harness::markdown::code_blocks;
@@ -81,6 +81,13 @@ pub(crate) fn url_as(account: &str, url: &str) -> String {
 
 pub(crate) fn password(url: &str) -> String {
     Url::parse(url).unwrap().password().unwrap().to_owned()
+}
+
+/// Lets this process, which has default names, deliver to tables that another program has migrated.
+///
+/// Migrating those again would add this program's handlers to their records.
+pub(crate) async fn allow_deliveries() {
+    idempotent_runtime::migrate(&SqlitePool::connect("sqlite::memory:").await.unwrap()).await.unwrap();
 }
 
 const TABLES: &str = "

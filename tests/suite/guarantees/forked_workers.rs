@@ -15,7 +15,7 @@ use tokio::runtime::{Builder, Runtime};
 use crate::Db;
 use crate::suite::harness::paths::Path;
 use crate::suite::harness::results::labels;
-use crate::suite::harness::{Tx, World, claim, parents_url, record};
+use crate::suite::harness::{Tx, World, claim, parents_database, parents_url, record};
 
 /// The two messages of a call, and their outcomes.
 type Call = ([Claim; 2], [&'static str; 2]);
@@ -71,6 +71,14 @@ fn in_worker(work: impl FnOnce()) -> bool {
     }
 }
 
+/// Like [`parents_url`], but migrates first, for the workers too. It leaves no connection open.
+fn migrated_url() -> Option<String> {
+    runtime().block_on(async {
+        parents_database().await?.close().await;
+        parents_url()
+    })
+}
+
 /// Runs `test` in a process of its own, and returns the number of its effects.
 fn effects_of(test: &str) -> i64 {
     runtime().block_on(async {
@@ -83,7 +91,7 @@ fn effects_of(test: &str) -> i64 {
 
 #[test]
 fn workers_repeat_no_message_and_keep_the_order() {
-    let Some(url) = parents_url() else {
+    let Some(url) = migrated_url() else {
         // Every path has 11 messages that run.
         return assert_eq!(effects_of("workers_repeat_no_message_and_keep_the_order"), 8 * 11);
     };
@@ -116,7 +124,7 @@ fn a_delivery_that_is_forked_while_it_waits_for_its_pool_runs_once() {
     use sqlx::pool::PoolOptions;
     use tokio::time::timeout;
 
-    let Some(url) = parents_url() else {
+    let Some(url) = migrated_url() else {
         return assert_eq!(effects_of("a_delivery_that_is_forked_while_it_waits_for_its_pool_runs_once"), 8 * 4 * 2);
     };
     let mut failed = Vec::new();

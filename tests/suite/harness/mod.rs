@@ -202,9 +202,11 @@ pub(crate) fn parents_url() -> Option<String> {
     env::var("PARENTS_DATABASE").ok()
 }
 
-/// Connects to [`parents_url`].
+/// Connects to [`parents_url`], and migrates, as every process with a default name has to.
 pub(crate) async fn parents_database() -> Option<Pool<Db>> {
-    Some(PoolOptions::new().connect(&parents_url()?).await.unwrap())
+    let pool = PoolOptions::new().connect(&parents_url()?).await.unwrap();
+    idempotent_runtime::migrate(&pool).await.unwrap();
+    Some(pool)
 }
 
 /// Reads the session settings that the library changes temporarily.

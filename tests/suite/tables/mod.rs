@@ -1,6 +1,7 @@
 //! `migrate` with its checks, and `purge`.
 
 mod altered_tables;
+mod default_names;
 mod edits;
 mod expiry_index;
 mod first_starts;

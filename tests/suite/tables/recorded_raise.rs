@@ -89,7 +89,10 @@ async fn the_newest_record_of_the_highest_revision_in_the_newest_crate_decides()
         (&[api(1, 45), worker(1, 7)], 0),
         (&[api(1, 7), worker(1, 45), api(2, 7)], 0),
         (&[worker(9, 7), api(1, 7), api(2, 45)], 2),
-        (&[api(1, 7), api(2, 45), Start::Removal], 0),
+        // An upgrade or a move has recorded a definition again.
+        (&[api(1, 7), worker(1, 45), api(1, 7)], 2),
+        (&[api(1, 45), api(1, 7), api(1, 45)], 0),
+        (&[api(1, 7), api(2, 45), Start::Removal], 2),
         (&[api(1, 7), Start::Removal, api(2, 45)], 2),
     ] {
         let world = World::new().await;

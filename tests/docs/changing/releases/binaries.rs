@@ -1,9 +1,6 @@
 //! Several programs share the tables.
 
-use super::{Crate, KEY, Release, SHOP, Site, events, handler, removed};
-
-/// A test of the package, or its library in another binary.
-const LIBRARY: Crate = Crate { is_binary: false, ..SHOP };
+use super::{Crate, KEY, LIBRARY, Release, SHOP, Site, doing, events, handler, removed};
 
 fn binary(name: &'static str, functions: &[&str]) -> Release {
     with_functions(Crate { name, ..SHOP }, functions)
@@ -11,12 +8,6 @@ fn binary(name: &'static str, functions: &[&str]) -> Release {
 
 fn with_functions(origin: Crate, functions: &[&str]) -> Release {
     Release::of(origin, &functions.iter().map(|name| handler(name, KEY)).collect::<Vec<_>>())
-}
-
-/// Leaves the records as 0.2.0 writes them, without a crate or a definition.
-async fn rewrite_as_format_4(site: &Site) {
-    site.execute("UPDATE processed_messages_positions SET sender = substr(sender, 1, 8), number = 0, token = 0 WHERE consumer = ''")
-        .await;
 }
 
 #[tokio::test]
@@ -35,7 +26,7 @@ async fn each_adds_handlers_and_starts_in_either_order() {
                 };
                 start_both(0).await;
                 if from_format_4 {
-                    rewrite_as_format_4(&site).await;
+                    site.rewrite_as_format(4).await;
                     start_both(0).await;
                 }
                 start_both(1).await;
@@ -52,11 +43,39 @@ async fn each_adds_handlers_and_starts_in_either_order() {
 }
 
 #[tokio::test]
-async fn a_library_adds_a_handler_beside_those_of_a_binary_with_its_name() {
+async fn a_library_adds_a_handler_beside_those_of_a_binary_with_its_name_once_it_states_the_name() {
     let (main, library) = (with_functions(SHOP, &["pay"]), with_functions(LIBRARY, &["ship"]));
+    let stated = Release::of(LIBRARY, &[handler("ship", &format!(r#"{KEY}, consumer = "shop.ship""#))]);
     for site in Site::all().await {
-        site.run(&main, &[]).await;
-        site.run(&library, &[]).await;
+        site.run(&main, &events(1)).await;
+        let error = site.refusal(&library, &events(1)).await;
+        assert!(error.contains(r#"`consumer = "shop.ship"`"#), "{error}");
+        for release in [&stated, &main] {
+            assert_eq!(site.run(release, &events(2)).await, "");
+        }
+        site.assert_effects("pay", &events(2)).await;
+        site.assert_effects("ship", &events(2)).await;
+    }
+}
+
+/// Each has a function `pay`, and the first states the name that the others would have by default.
+#[tokio::test]
+async fn those_that_state_their_names_start_in_any_order_and_deliver_without_migrate() {
+    let stating = |name: &str| doing(name, "pay", &format!(r#"consumer = "shop.{name}""#));
+    let main = Release::of(SHOP, &[stating("pay")]);
+    let library = Release::of(LIBRARY, &[stating("refund")]);
+    let worker = Release::of(Crate { name: "worker", ..SHOP }, &[stating("ship")]);
+    let command = Release::starting_with("", SHOP, &[stating("pay")]);
+    for order in [[&main, &library, &worker], [&worker, &library, &main]] {
+        for site in Site::all_and_a_tenant().await {
+            for release in order {
+                assert_eq!(site.run(release, &events(1)).await, "");
+            }
+            assert_eq!(site.run(&command, &events(2)).await, "");
+            for (work, count) in [("pay", 2), ("refund", 1), ("ship", 1)] {
+                site.assert_effects(work, &events(count)).await;
+            }
+        }
     }
 }
 
@@ -67,7 +86,7 @@ async fn only_the_binary_that_had_a_name_in_format_4_has_to_state_its_removal() 
     let worker = binary("worker", &["ship"]);
     for site in Site::all().await {
         site.run(&before, &[]).await;
-        rewrite_as_format_4(&site).await;
+        site.rewrite_as_format(4).await;
         // So far, the worker could be the program that had the name.
         site.refusal(&worker, &[]).await;
         site.run(&after, &[]).await;
@@ -95,7 +114,7 @@ async fn each_can_use_one_name_with_its_own_templates() {
             for release in &releases {
                 assert_eq!(site.run(release, &[]).await, "");
             }
-            rewrite_as_format_4(&site).await;
+            site.rewrite_as_format(4).await;
         }
     }
 }

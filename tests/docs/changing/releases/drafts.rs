@@ -8,7 +8,7 @@ fn forget(name: &str) -> String {
 }
 
 /// Returns the statement with the table's name as the page writes it for the schema `tenant_a`.
-fn forget_in_tenant_a(name: &str) -> String {
+pub(super) fn forget_in_tenant_a(name: &str) -> String {
     let page = page("changing");
     let table = code_spans(section(&page, "Forget a draft")).find(|code| code.starts_with(r#""tenant_a"."#)).unwrap();
     forget(name).replace("processed_messages_positions", table)

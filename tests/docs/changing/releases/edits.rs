@@ -75,9 +75,8 @@ fn safe_edits() -> Vec<(&'static str, Handler, Handler)> {
         edit("same_text", r#"sender = "acme""#, r#"sender = "{event.tenant}", revision = 2"#),
         rewrite("retype_field", |old| old.replace("{event.id}", "{event.id.as_str()}")),
         rewrite("rename_parameter", |old| Handler { source: old.source.replace("event", "message"), ..old }),
-        rewrite("move_function", |old| Handler {
-            source: format!("mod inner {{ use super::*; {} }} use inner::*;", old.source.replace("async", "pub async")),
-            ..old
+        rewrite("move_function", |old| {
+            old.replace("key =", r#"consumer = "shop.move_function", key ="#).in_module("inner")
         }),
         rewrite("rename_function", |old| {
             old.replace("key =", r#"consumer = "shop.rename_function", key ="#)

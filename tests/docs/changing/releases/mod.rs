@@ -4,17 +4,20 @@ mod binaries;
 mod deploys;
 mod drafts;
 mod edits;
+mod moves;
 mod procedures;
 mod purge_jobs;
+mod renames;
 mod retentions;
 #[expect(dead_code, reason = "only the releases run handlers")]
 mod service;
-mod siblings;
+mod shared_names;
 mod site;
 mod starts;
 
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 
 use tempfile::TempDir;
 
@@ -22,6 +25,7 @@ use self::service::Event;
 use self::site::Site;
 use super::days_ago;
 use crate::harness::compiler::rustc;
+use crate::harness::fixture::code_spans;
 
 const MAIN: &str = r#"
 #[path = SERVICE]
@@ -42,7 +46,7 @@ async fn serve<DB: Db>(pool: &Pool<DB>, events: Vec<Event>) -> sqlx::Result<()> 
 /// A dead letter is not retried, and any other error ends the program.
 fn settle<T>(result: sqlx::Result<T>) {
     if let Err(error) = result {
-        assert_eq!(Disposition::of(&error), Disposition::DeadLetter, "{error}");
+        assert_eq!(Disposition::of(&error), Disposition::DeadLetter, "{error:?}");
     }
 }
 
@@ -54,6 +58,8 @@ async fn main() -> sqlx::Result<()> {
 }
 "#;
 
+const MIGRATE: &str = "DB::migrate(pool).await?;";
+
 /// An item of a release, and the statements that give it an `event`.
 #[derive(Clone)]
 struct Handler {
@@ -64,6 +70,11 @@ struct Handler {
 /// Returns a handler whose effects are stored under the name of its function.
 fn handler(name: &str, options: &str) -> Handler {
     handler_with_body(name, options, &format!("DB::record(tx, {name:?}, event).await"))
+}
+
+/// Returns a handler with a key, whose effects are stored under the name `work`.
+fn doing(work: &str, name: &str, options: &str) -> Handler {
+    handler_with_body(name, &format!("{KEY}, {options}"), &format!("DB::record(tx, {work:?}, event).await"))
 }
 
 fn handler_with_body(name: &str, options: &str, body: &str) -> Handler {
@@ -85,6 +96,11 @@ impl Handler {
     fn replace(self, old: &str, new: &str) -> Self {
         Self { source: self.source.replace(old, new), call: self.call.replace(old, new) }
     }
+
+    fn in_module(self, module: &str) -> Self {
+        let source = format!("mod {module} {{ use super::*; {} }}", self.source.replace("async fn", "pub async fn"));
+        Self { source, call: self.call.replace("settle(", &format!("settle({module}::")) }
+    }
 }
 
 fn removed(name: &str) -> Handler {
@@ -102,10 +118,13 @@ struct Crate {
 /// The `src/main.rs` of the package `shop`.
 const SHOP: Crate = Crate { package: "shop", name: "shop", is_binary: true };
 
+/// Its `src/lib.rs`, in a program that links none of the handlers of `src/main.rs`.
+const LIBRARY: Crate = Crate { is_binary: false, ..SHOP };
+
 /// A compiled program.
 struct Release {
     executable: PathBuf,
-    _directory: TempDir,
+    directory: TempDir,
 }
 
 impl Release {
@@ -114,11 +133,18 @@ impl Release {
     }
 
     fn of(origin: Crate, handlers: &[Handler]) -> Self {
-        Self::starting_with("DB::migrate(pool).await?;", origin, handlers)
+        Self::starting_with(MIGRATE, origin, handlers)
     }
 
     /// Builds a release that runs the statements of `startup` before its first event.
-    fn starting_with(startup: &str, Crate { package, name, is_binary }: Crate, handlers: &[Handler]) -> Self {
+    fn starting_with(startup: &str, origin: Crate, handlers: &[Handler]) -> Self {
+        let (release, mut rustc) = Self::prepare(startup, origin, handlers);
+        crate::readme::run(release.directory.path(), &mut rustc);
+        release
+    }
+
+    /// Writes the source, and returns the command that builds it.
+    fn prepare(startup: &str, Crate { package, name, is_binary }: Crate, handlers: &[Handler]) -> (Self, Command) {
         let service = concat!(env!("CARGO_MANIFEST_DIR"), "/changing/releases/service.rs");
         let calls: String = handlers.iter().map(|handler| handler.call.as_str()).collect();
         let items: String = handlers.iter().map(|handler| handler.source.as_str()).collect();
@@ -128,15 +154,19 @@ impl Release {
         let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         fs::write(directory.path().join("main.rs"), source).unwrap();
         let mut rustc = rustc(package, name, |_| true);
-        rustc.arg("main.rs").envs(is_binary.then_some(("CARGO_BIN_NAME", name)));
-        crate::readme::run(directory.path(), &mut rustc);
-        Self { executable: directory.path().join(name), _directory: directory }
+        rustc.arg("main.rs").envs(is_binary.then_some(("CARGO_BIN_NAME", name))).current_dir(&directory);
+        (Self { executable: directory.path().join(name), directory }, rustc)
     }
 }
 
 /// On a slow machine, sqlx also warns of a start that has waited a second for its turn.
 fn has_warning_of_the_library(log: &str) -> bool {
     log.lines().any(|line| !line.contains("slow statement"))
+}
+
+/// Returns the first line of code in a message that has this start, such as `consumer = "shop.pay"`.
+fn advised<'a>(message: &'a str, start: &str) -> &'a str {
+    code_spans(message).find(|code| code.starts_with(start)).expect(message)
 }
 
 /// Returns the first versions of order 7 of the tenant `acme`. They are a second apart, and a day old.

@@ -214,7 +214,9 @@ async fn rebuild_a_projection() {
 
 #[tokio::test]
 async fn raise_a_retention_for_a_tenant_only_if_every_start_calls_migrate_in() {
-    let keeping = |retention: &str| [handler("fulfil", &format!("{KEY}, retention = {retention:?}"))];
+    let keeping = |retention: &str| {
+        [handler("fulfil", &format!(r#"{KEY}, consumer = "shop.fulfil", retention = {retention:?}"#))]
+    };
     let week = Release::new(&keeping("7d"));
     let job = Release::starting_with("", Crate { name: "job", ..SHOP }, &[purge()]);
     let migrating = Release::new(&keeping("45d"));

@@ -3,7 +3,8 @@
 use futures_util::future::join_all;
 
 use super::retentions::purge;
-use super::{Crate, KEY, Release, SHOP, Site, events, handler, removed};
+use super::{Crate, KEY, LIBRARY, Release, SHOP, Site, events, handler, removed};
+use crate::harness::fixture::recipe;
 
 /// The start of `migrate`'s warning that such a program keeps claims too long.
 const WITHDRAWN: &str = "`shop.fulfil` has gone back to a shorter `retention`";
@@ -59,7 +60,7 @@ async fn a_raise_applies_in_a_job_and_in_a_second_service() {
 #[tokio::test]
 async fn a_raise_still_applies_after_the_handler_has_moved_to_another_crate() {
     let (week, longer, job) = (service(Some("7d"), 1), service(Some("45d"), 2), job());
-    for origin in [Crate { is_binary: false, ..SHOP }, Crate { name: "renamed", ..SHOP }] {
+    for origin in [LIBRARY, Crate { name: "renamed", ..SHOP }] {
         let moved = service_in(origin, Some("45d"), 2);
         for site in Site::all_and_a_tenant().await {
             site.run(&week, &events(1)).await;
@@ -73,11 +74,11 @@ async fn a_raise_still_applies_after_the_handler_has_moved_to_another_crate() {
     }
 }
 
-/// The other crate has a higher revision. It is a release that was rolled back, or a program that shares the name.
+/// The other crate has a higher revision, and is a release that was rolled back.
 #[tokio::test]
 async fn a_longer_retention_in_another_crate_keeps_claims_too_long_until_the_advised_revision() {
     let (week, confirmed, job) = (service(Some("7d"), 1), service(Some("7d"), 6), job());
-    let other = service_in(Crate { is_binary: false, ..SHOP }, Some("45d"), 5);
+    let other = service_in(LIBRARY, Some("45d"), 5);
     for site in Site::all_and_a_tenant().await {
         site.run(&week, &events(1)).await;
         assert_eq!(site.run(&other, &[]).await, "");
@@ -95,7 +96,7 @@ async fn a_longer_retention_in_another_crate_keeps_claims_too_long_until_the_adv
 }
 
 #[tokio::test]
-async fn a_removed_retention_keeps_the_claims_until_the_handler_is_removed() {
+async fn a_removed_retention_keeps_the_claims_until_those_of_the_removed_handler_are_deleted() {
     let (week, unlimited, job) = (service(Some("7d"), 1), service(None, 2), job());
     let without_handler = Release::new(&[removed("shop.fulfil")]);
     for site in Site::all_and_a_tenant().await {
@@ -105,7 +106,26 @@ async fn a_removed_retention_keeps_the_claims_until_the_handler_is_removed() {
             assert_eq!(site.claims_after(3650, &job).await, 1);
         }
         site.run(&without_handler, &[]).await;
-        site.assert_job_keeps_it_for(&job, 29).await;
+        assert_eq!(site.claims_after(3650, &job).await, 1);
+        site.execute(&recipe("changing", "Remove a handler", 0).replace("billing.send_fax", "shop.fulfil")).await;
+        assert_eq!(site.count("processed_messages").await, 0);
+    }
+}
+
+#[tokio::test]
+async fn a_raise_survives_an_upgrade_a_removal_and_the_advice_in_another_program_with_the_name() {
+    let (week, advised, job) = (service(Some("7d"), 1), service(Some("45d"), 2), job());
+    let (other, without_handler) = (service_in(LIBRARY, Some("45d"), 1), Release::new(&[removed("shop.fulfil")]));
+    for (last, warns) in [(&week, true), (&advised, false), (&without_handler, false)] {
+        for site in Site::all_and_a_tenant().await {
+            site.run(&week, &events(1)).await;
+            site.run(&other, &[]).await;
+            site.rewrite_as_format(6).await;
+            site.run(&other, &[]).await;
+            let log = site.run(last, &[]).await;
+            assert_eq!(log.contains(WITHDRAWN), warns, "{log}");
+            site.assert_job_keeps_it_for(&job, 44).await;
+        }
     }
 }
 

@@ -11,6 +11,7 @@ use url::Url;
 use super::super::run;
 use super::Release;
 use super::service::{Event, with_pool};
+use crate::harness::fixture::allow_deliveries;
 
 /// A database on which releases run.
 #[derive(Clone)]
@@ -121,7 +122,18 @@ impl Site {
         error
     }
 
+    /// Leaves the records as an earlier format has them. None of them may be older than that.
+    pub(super) async fn rewrite_as_format(&self, format: u8) {
+        let set = match format {
+            4 => "sender = substr(sender, 1, 8), number = 0, token = 0 WHERE true",
+            6 => "sender = substr(sender, 1, length(sender) - length(':01234567/d')) WHERE sender LIKE '%:%'",
+            _ => panic!("no statement for format {format}"),
+        };
+        self.execute(&format!("UPDATE processed_messages_positions SET {set} AND consumer = ''")).await;
+    }
+
     pub(super) async fn import(&self, claim: Claim) {
+        allow_deliveries().await;
         with_pool!(&self.url, run(claim)).unwrap();
     }
 

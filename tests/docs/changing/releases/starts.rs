@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 
-use super::{Crate, KEY, OCCURRED_AT, Release, SHOP, Site, events, handler, has_warning_of_the_library, removed};
+use super::{KEY, LIBRARY, OCCURRED_AT, Release, SHOP, Site, events, handler, has_warning_of_the_library, removed};
 
 const RECORDS: &str = "processed_messages_positions WHERE consumer = ''";
 
@@ -72,10 +72,13 @@ async fn of_two_releases_that_start_together_with_an_unconfirmed_edit_exactly_on
 
 #[tokio::test]
 async fn a_rollback_is_compared_with_the_highest_revision_of_its_crate() {
-    let (first, same_shape, edited) = (release("acme", 1), release("acme", 2), release("{event.tenant}", 3));
-    let reverted = release("acme", 4);
-    let options = format!(r#"{KEY}, sender = "worker", revision = 9"#);
-    let other_crate = Release::of(Crate { is_binary: false, ..SHOP }, &[handler("fulfil", &options)]);
+    let stating = |origin, sender: &str, revision: i64| {
+        let options = format!(r#"consumer = "shop.fulfil", {KEY}, sender = {sender:?}, revision = {revision}"#);
+        Release::of(origin, &[handler("fulfil", &options)])
+    };
+    let [first, same_shape, edited, reverted] = [("acme", 1), ("acme", 2), ("{event.tenant}", 3), ("acme", 4)]
+        .map(|(sender, revision)| stating(SHOP, sender, revision));
+    let other_crate = stating(LIBRARY, "worker", 9);
     for site in Site::all_and_a_tenant().await {
         for release in [&other_crate, &first, &same_shape, &first, &edited] {
             assert_eq!(site.run(release, &[]).await, "");
@@ -128,5 +131,18 @@ async fn handlers_that_collided_can_be_corrected() {
         site.run(&collided, &[]).await;
         site.run(&corrected, &events(1)).await;
         site.assert_effects("pay", &events(1)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_new_handler_that_collides_with_a_deployed_one_lets_the_others_run() {
+    let deployed = Release::new(&[handler("pay", KEY), handler("bill", KEY)]);
+    let second = handler("pay", KEY).in_module("refunds").called_by("");
+    let collided = Release::new(&[handler("pay", KEY).called_by(""), second, handler("bill", KEY)]);
+    for site in Site::all().await {
+        site.run(&deployed, &events(1)).await;
+        let log = site.run(&collided, &events(2)).await;
+        assert!(log.contains("ERROR") && log.contains("refunds::pay") && log.lines().count() == 1, "{log}");
+        site.assert_effects("bill", &events(2)).await;
     }
 }

@@ -44,12 +44,14 @@ groups:
             one's ends. In that case, copy its claims to the new name, or redelivered messages will be processed again.
           runbook_url: idempotent-runtime/src/guide/runbook.md#a-handler-was-renamed
 
-      # A paused consumer fails no messages, so `MessagesFail` misses its outage.
+      # A paused consumer fails no messages, so `MessagesFail` misses its outage. A probe can take over a minute to fail, so
+      # the window must be longer than that and the consumer's `PAUSE` together. `for` must be longer than the window, or a
+      # short outage alerts if its process stops before a probe succeeds.
       - alert: ConsumerPaused
         expr: |
-          sum by (job, instance) (increase(idempotent_messages_total{consumer="probe", outcome=~"failed|cancelled"}[2m])) > 0
-            unless sum by (job, instance) (increase(idempotent_messages_total{consumer="probe", outcome!~"failed|cancelled"}[2m])) > 0
-        for: 5m
+          sum by (job, instance) (increase(idempotent_messages_total{consumer="probe", outcome=~"failed|cancelled"}[5m])) > 0
+            unless sum by (job, instance) (increase(idempotent_messages_total{consumer="probe", outcome!~"failed|cancelled"}[5m])) > 0
+        for: 10m
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.instance }} receives no messages, because its probe keeps failing"
           description: >-

@@ -152,6 +152,16 @@ tests:
         eval_time: 30m
         exp_samples: []
 
+  - name: No alert fires for a four-minute outage, if the process stops before a probe succeeds
+    interval: 1m
+    input_series:
+      - { series: 'idempotent_messages_total{consumer="probe", outcome="failed"}', values: _x8 60+60x4 stale }
+      - { series: 'idempotent_messages_total{consumer="probe", outcome="processed"}', values: _x8 0x4 stale }
+    promql_expr_test:
+      - expr: max_over_time(ALERTS{alertstate="firing"}[30m])
+        eval_time: 30m
+        exp_samples: []
+
   - name: The probe is not reported as silent a week after an outage
     interval: 15m
     input_series:
@@ -170,9 +180,23 @@ tests:
       - { series: 'idempotent_messages_total{instance="b", consumer="probe", outcome="processed"}', values: 0+1x30 }
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
-        eval_time: 10m
+        eval_time: 15m
         exp_samples:
           - { labels: 'ALERTS{alertname="ConsumerPaused", alertstate="firing", instance="a"}', value: 1 }
       - expr: ALERTS{alertstate="firing"}
         eval_time: 25m
         exp_samples: []
+
+  # Scrapes fall between the evaluations, so a window of two minutes would hold only two of them.
+  - name: A pause is reported without a gap if a probe fails every 90 seconds, at one scrape a minute
+    interval: 30s
+    input_series:
+      - series: idempotent_messages_total{consumer="probe", outcome="failed"}
+        values: >-
+          _ 1 _ 2 _ 2 _ 3 _ 4 _ 4 _ 5 _ 6 _ 6 _ 7 _ 8 _ 8 _ 9 _ 10 _ 10
+          _ 11 _ 12 _ 12 _ 13 _ 14 _ 14 _ 15 _ 16 _ 16 _ 17 _ 18 _ 18 _ 19 _ 20 _ 20
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertstate="firing"}[16m])
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="ConsumerPaused", alertstate="firing"}', value: 4 }

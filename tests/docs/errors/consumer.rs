@@ -2,7 +2,8 @@
 
 use std::future::pending;
 use std::io;
-use std::time::Duration;
+use std::panic::AssertUnwindSafe;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
@@ -18,32 +19,33 @@ include_page!("errors.0");
 
 type PgPool = sqlx::Pool<Db>;
 
-const MAX_ATTEMPTS: u32 = 3;
+pub(super) const MAX_ATTEMPTS: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(10);
-/// Only a call that hangs reaches this, through [`skip_to_the_timeout`].
+/// Only a call that hangs reaches this, through [`skip`].
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Moves the runtime's clock forward, and leaves it running.
-fn skip_to_the_timeout() {
+pub(super) fn skip(time: Duration) {
     tokio::time::pause();
     // The clock moves in the first poll, after which `advance` only yields.
-    tokio::time::advance(TIMEOUT).now_or_never();
+    tokio::time::advance(time).now_or_never();
     tokio::time::resume();
 }
 
 async fn handle(pool: &PgPool, message: &Message) -> anyhow::Result<Outcome<()>> {
-    let Message { id, body, .. } = *message;
+    let Message { id, body, attempt } = *message;
     let delivery = deliver(pool, &Claim::new("shop", id)?, async |tx| {
         tx.execute(AssertSqlSafe(format!("INSERT INTO effects VALUES ({id})"))).await?;
         match body {
-            Body::Succeeds => Ok(()),
             Body::Rejects => Err(dead_letter("invalid")),
             Body::MissesAFile => Err(io::Error::from(io::ErrorKind::NotFound).into()),
-            Body::Commits => tx.execute("COMMIT").await.map(drop),
             Body::Hangs => {
-                skip_to_the_timeout();
+                skip(TIMEOUT);
                 pending().await
             }
+            Body::Executes(sql) => tx.execute(sql).await.map(drop),
+            Body::Panics(attempts) if attempt <= attempts => panic!("the worker dies"),
+            Body::Succeeds | Body::Panics(_) => Ok(()),
         }
     })
     .await;
@@ -57,8 +59,29 @@ pub(super) async fn create_tables(url: &str) -> PgPool {
     owner
 }
 
-async fn effects(pool: &PgPool) -> Vec<i64> {
+/// Runs the page's consumer until the queue is empty.
+pub(super) async fn run(pool: &PgPool, queue: &Queue) {
+    consume(pool, queue).await.unwrap();
+}
+
+pub(super) async fn effects(pool: &PgPool) -> Vec<i64> {
     sqlx::query_scalar("SELECT id FROM effects ORDER BY id").fetch_all(pool).await.unwrap()
+}
+
+/// Returns how many probes have failed since the last call.
+pub(super) fn take_failed_probes(recorder: &DebuggingRecorder) -> u64 {
+    let mut failures = 0;
+    // A snapshot resets the counters.
+    for (key, _, _, value) in recorder.snapshotter().snapshot().into_vec() {
+        let has = |value| key.key().labels().any(|label| label.value() == value);
+        if let DebugValue::Counter(count) = value
+            && has("probe")
+            && has("failed")
+        {
+            failures += count;
+        }
+    }
+    failures
 }
 
 /// Waits until the probe has failed often enough to have used up a message's attempts.
@@ -66,16 +89,7 @@ async fn wait_for_failed_probes(recorder: &DebuggingRecorder, queue: &Queue) {
     let mut failures = 0;
     eventually("the probe keeps failing", async || {
         assert_eq!(queue.state().dead_letters, []);
-        // A snapshot resets the counters.
-        for (key, _, _, value) in recorder.snapshotter().snapshot().into_vec() {
-            let has = |value| key.key().labels().any(|label| label.value() == value);
-            if let DebugValue::Counter(count) = value
-                && has("probe")
-                && has("failed")
-            {
-                failures += count;
-            }
-        }
+        failures += take_failed_probes(recorder);
         failures >= MAX_ATTEMPTS.into()
     })
     .await;
@@ -87,18 +101,17 @@ pub(super) async fn assert_survives<T>(pool: &PgPool, begin: impl Future<Output 
     let queue = Queue::default();
     // The failure makes sure that the probe has run before.
     queue.send(&[Body::Succeeds, Body::Rejects]);
-    consume(pool, &queue).await.unwrap();
+    run(pool, &queue).await;
     assert_eq!(std::mem::take(&mut queue.state().dead_letters), [(Body::Rejects, 1)]);
 
     let recorder = DebuggingRecorder::new();
     let _counting = metrics::set_default_local_recorder(&recorder);
     let outage = begin.await;
     queue.send(&[Body::Succeeds, Body::Succeeds, Body::MissesAFile, Body::Succeeds, Body::Hangs, Body::Succeeds]);
-    let (result, ()) = tokio::join!(consume(pool, &queue), async {
+    tokio::join!(run(pool, &queue), async {
         wait_for_failed_probes(&recorder, &queue).await;
         end(outage).await;
     });
-    result.unwrap();
 
     assert_eq!(queue.state().dead_letters, [(Body::MissesAFile, MAX_ATTEMPTS), (Body::Hangs, MAX_ATTEMPTS)]);
     assert_eq!(effects(pool).await, [0, 2, 3, 5, 7]);
@@ -110,12 +123,12 @@ async fn a_message_that_needs_a_repair_is_stored_once_the_store_is_back_and_neve
     let pool = create_tables(database.url()).await;
     let queue = Queue::default();
     queue.state().store_failures = 2 * MAX_ATTEMPTS;
-    queue.send(&[Body::Commits, Body::Succeeds]);
+    queue.send(&[Body::Executes("COMMIT"), Body::Succeeds]);
 
     // A service spawns its consumer.
     let queue = tokio::spawn(async move { consume(&pool, &queue).await.map(|()| queue) }).await.unwrap().unwrap();
     let state = queue.state();
-    assert_eq!(state.repairs, [(Body::Commits, 1)]);
+    assert_eq!(state.repairs, [(Body::Executes("COMMIT"), 1)]);
     assert_eq!(state.failures, 0);
 }
 
@@ -138,25 +151,61 @@ async fn an_outage_costs_one_message_an_attempt_for_each_worker() {
 }
 
 #[tokio::test]
-async fn concurrent_probes_succeed_and_leave_one_row() {
+async fn a_message_that_always_kills_the_worker_is_dead_lettered_after_its_last_attempt() {
     let database = new_database().await;
     let pool = create_tables(database.url()).await;
-    try_join_all((0..20).map(|_| probe(&pool))).await.unwrap();
-    migrate(&pool).await.expect("the probe's claim does not stop the next start");
+    let queue = Queue::default();
+    let (always, until_the_last_attempt) = (Body::Panics(u32::MAX), Body::Panics(MAX_ATTEMPTS - 1));
+    queue.send(&[always, until_the_last_attempt, Body::Succeeds]);
 
-    let count = "SELECT (SELECT count(*) FROM processed_messages WHERE consumer = 'probe')
-        + (SELECT count(*) FROM processed_messages_positions WHERE consumer = 'probe')";
-    assert_eq!(sqlx::query_scalar::<_, i64>(count).fetch_one(&pool).await.unwrap(), 1);
+    let expected_crashes = MAX_ATTEMPTS + (MAX_ATTEMPTS - 1);
+    let mut crashes = 0;
+    while AssertUnwindSafe(run(&pool, &queue)).catch_unwind().await.is_err() {
+        crashes += 1;
+        assert!(crashes <= expected_crashes, "a message runs after its last attempt");
+        queue.requeue_in_flight();
+    }
+
+    assert_eq!(crashes, expected_crashes);
+    assert_eq!(queue.state().dead_letters, [(always, MAX_ATTEMPTS + 1)]);
+    assert_eq!(effects(&pool).await, [1, 2]);
 }
 
 #[tokio::test]
-async fn a_probe_that_hangs_times_out() {
+async fn concurrent_pauses_end_and_leave_one_row_each() {
     let database = new_database().await;
     let pool = create_tables(database.url()).await;
-    let hanging = pool.options().clone().after_connect(|_, _| {
-        skip_to_the_timeout();
-        Box::pin(pending())
+    try_join_all((0..20).map(|_| pause(&pool))).await.unwrap();
+    migrate(&pool).await.expect("the probes' claims do not stop the next start");
+
+    let count = "SELECT (SELECT count(*) FROM processed_messages WHERE consumer = 'probe')
+        + (SELECT count(*) FROM processed_messages_positions WHERE consumer = 'probe')";
+    assert_eq!(sqlx::query_scalar::<_, i64>(count).fetch_one(&pool).await.unwrap(), 20);
+}
+
+/// The alert on a paused consumer needs this count, which a timeout around the probe would lose.
+#[tokio::test]
+async fn a_probe_that_hangs_is_counted_as_failed_and_tried_again() {
+    let database = new_database().await;
+    let pool = create_tables(database.url()).await;
+    let is_first = AtomicBool::new(true);
+    let hanging = pool.options().clone().after_connect(move |_, _| {
+        let hangs = is_first.swap(false, Ordering::Relaxed);
+        Box::pin(async move {
+            if !hangs {
+                return Ok(());
+            }
+            // In two steps, so that `TIMEOUT` passes before the pool gives up.
+            skip(TIMEOUT);
+            sleep(PAUSE).await;
+            skip(TIMEOUT);
+            pending().await
+        })
     });
     let hanging = hanging.acquire_timeout(2 * TIMEOUT).connect_lazy(database.url()).unwrap();
-    assert!(probe(&hanging).await.unwrap_err().is::<tokio::time::error::Elapsed>());
+
+    let recorder = DebuggingRecorder::new();
+    let _counting = metrics::set_default_local_recorder(&recorder);
+    pause(&hanging).await.unwrap();
+    assert_eq!(take_failed_probes(&recorder), 1);
 }

@@ -12,7 +12,9 @@ pub(super) enum Body {
     Rejects,
     MissesAFile,
     Hangs,
-    Commits,
+    Executes(&'static str),
+    /// Panics in this many attempts, and then succeeds.
+    Panics(u32),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -26,7 +28,7 @@ pub(super) struct Message {
 #[derive(Default)]
 pub(super) struct State {
     ready: VecDeque<Message>,
-    in_flight: usize,
+    in_flight: Vec<Message>,
     sent: i64,
     /// Counts the retries and the dead letters.
     pub(super) failures: u32,
@@ -58,6 +60,14 @@ impl Queue {
         }
     }
 
+    /// Takes back the unacknowledged messages, as a broker does when their worker has died.
+    pub(super) fn requeue_in_flight(&self) {
+        let mut state = self.state();
+        while let Some(message) = state.in_flight.pop() {
+            state.ready.push_front(Message { attempt: message.attempt + 1, ..message });
+        }
+    }
+
     /// Returns `None` once no message can come any more.
     pub(super) async fn receive(&self) -> anyhow::Result<Option<Message>> {
         loop {
@@ -65,10 +75,10 @@ impl Queue {
             {
                 let mut state = self.state();
                 if let Some(message) = state.ready.pop_front() {
-                    state.in_flight += 1;
+                    state.in_flight.push(message);
                     return Ok(Some(message));
                 }
-                if state.in_flight == 0 {
+                if state.in_flight.is_empty() {
                     return Ok(None);
                 }
             }
@@ -76,8 +86,8 @@ impl Queue {
         }
     }
 
-    pub(super) async fn acknowledge(&self, _message: &Message) -> anyhow::Result<()> {
-        self.state().in_flight -= 1;
+    pub(super) async fn acknowledge(&self, message: &Message) -> anyhow::Result<()> {
+        self.state().in_flight.retain(|other| other.id != message.id);
         self.settled.notify_waiters();
         Ok(())
     }

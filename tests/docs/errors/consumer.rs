@@ -1,9 +1,9 @@
 //! The page's consumer. It is compiled once for each database, whose module has the outages.
 
 use std::future::pending;
-use std::io;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::{env, io};
 
 use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
@@ -11,6 +11,7 @@ use idempotent_runtime::{Outcome, dead_letter, migrate};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use servers::eventually;
 use sqlx::{AssertSqlSafe, Executor as _};
+use tokio::process::Command;
 
 use super::{Db, new_database};
 use crate::errors::queue::{Body, Message, Queue};
@@ -115,6 +116,32 @@ pub(super) async fn assert_survives<T>(pool: &PgPool, begin: impl Future<Output 
 
     assert_eq!(queue.state().dead_letters, [(Body::MissesAFile, MAX_ATTEMPTS), (Body::Hangs, MAX_ATTEMPTS)]);
     assert_eq!(effects(pool).await, [0, 2, 3, 5, 7]);
+}
+
+/// This program has default names, so the test runs itself in a process that has not called `migrate`.
+#[tokio::test]
+async fn a_process_that_has_not_migrated_pauses_and_makes_no_dead_letter() {
+    let Ok(url) = env::var("PARENTS_DATABASE") else {
+        let database = new_database().await;
+        let pool = create_tables(database.url()).await;
+        let (_, module) = module_path!().split_once("::").unwrap();
+        let test = format!("{module}::a_process_that_has_not_migrated_pauses_and_makes_no_dead_letter");
+        let mut process = Command::new(env::current_exe().unwrap());
+        let output = process.args(["--exact", &test]).env("PARENTS_DATABASE", database.url()).output().await.unwrap();
+        assert!(output.status.success(), "{output:?}");
+        return assert_eq!(effects(&pool).await, Vec::from_iter(0..100));
+    };
+    let (pool, queue) = (PgPool::connect(&url).await.unwrap(), Queue::default());
+    let recorder = DebuggingRecorder::new();
+    let _counting = metrics::set_default_local_recorder(&recorder);
+    queue.send(&[Body::Succeeds; 100]);
+    tokio::join!(run(&pool, &queue), async {
+        wait_for_failed_probes(&recorder, &queue).await;
+        assert_eq!(effects(&pool).await, [0; 0]);
+        assert_eq!(queue.state().failures, 1);
+        migrate(&pool).await.unwrap();
+    });
+    assert_eq!(queue.state().dead_letters, []);
 }
 
 #[tokio::test]

@@ -25,6 +25,7 @@ mod format3;
 mod format4;
 mod format5;
 mod format6;
+mod format7;
 mod golden;
 mod harness;
 mod hidden_tables;

@@ -7,5 +7,6 @@ pub(crate) mod format3;
 pub(crate) mod format4;
 pub(crate) mod format5;
 pub(crate) mod format6;
+pub(crate) mod format7;
 mod snapshot;
 mod values;

@@ -203,7 +203,7 @@ async fn main() -> anyhow::Result<()> {
     let listener = tokio::net::TcpListener::bind(&address).await?;
     println!("listening on {address}");
     let app = Router::new().route("/webhook", post(webhook)).with_state(pool);
-    // The worker returns on SIGTERM, and fails if it loses the database, so run this under a supervisor.
+    // The worker returns on SIGTERM or Ctrl-C, and fails if it loses the database, so run this under a supervisor.
     tokio::select! {
         result = worker.run() => result?,
         result = axum::serve(listener, app) => result?,

@@ -66,13 +66,23 @@ async fn a_slow_relay_gets_each_mail_once() {
 }
 
 #[tokio::test]
-async fn a_shutdown_waits_for_the_mails_that_the_relay_has() {
+async fn sigterm_waits_for_the_mails_that_the_relay_has() {
+    check_shutdown_resends_nothing("TERM").await;
+}
+
+#[tokio::test]
+async fn sigint_waits_for_the_mails_that_the_relay_has() {
+    check_shutdown_resends_nothing("INT").await;
+}
+
+async fn check_shutdown_resends_nothing(signal: &str) {
     let relay = TcpListener::bind("127.0.0.1:0").unwrap();
     let (mut service, address, pool) = start(&relay).await;
     pay(&address).await;
     let receipts = Receipts::collect(relay, Duration::from_secs(8));
     eventually("every slot is in use", async || receipts.sorted().len() >= CONCURRENT_MAILS).await;
-    service.terminate().await;
+    service.signal(signal).await;
+    assert!(service.wait().await.success());
 
     // An interrupted job would otherwise wait for half a minute.
     pool.execute("UPDATE graphile_worker._private_jobs SET run_at = now()").await.unwrap();

@@ -49,14 +49,14 @@ async fn sigterm_ends_the_process_and_keeps_the_job_if_the_relay_hangs() {
 }
 
 #[tokio::test]
-async fn shutdowns_under_a_backlog_resend_nothing_and_leave_no_job_leased() {
+async fn sigterm_and_sigint_under_a_backlog_resend_nothing_and_leave_no_job_leased() {
     const SHUTDOWNS: usize = 40;
     const BACKLOG: i64 = 100;
     let mut shop = Shop::start(Relay::Accepts).await;
     shop.service.terminate().await;
 
     let mut amounts = Vec::new();
-    for _ in 0..SHUTDOWNS {
+    for signal in ["TERM", "INT"].into_iter().cycle().take(SHUTDOWNS) {
         for _ in shop.count("receipts").await..BACKLOG {
             let cents = amounts.last().unwrap_or(&0) + 1;
             shop.execute(&format!("INSERT INTO receipts (email, cents) VALUES ('ada@example.com', {cents})")).await;
@@ -65,8 +65,10 @@ async fn shutdowns_under_a_backlog_resend_nothing_and_leave_no_job_leased() {
         let sent = shop.relay.mails().len();
         shop.service.start_until("listening").await;
         shop.relay.wait_for_mails(sent + 1).await;
-        shop.service.terminate().await;
-        assert_eq!(shop.count("receipts WHERE attempt > 1").await, 0, "a job was taken, but not finished");
+        shop.service.signal(signal).await;
+        let status = shop.service.wait().await;
+        assert_eq!(shop.count("receipts WHERE attempt > 1").await, 0, "SIG{signal} left a job unfinished");
+        assert!(status.success(), "{status}");
     }
     shop.service.start_until("listening").await;
     shop.assert_done(&[], &amounts).await;

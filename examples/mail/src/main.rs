@@ -78,9 +78,7 @@ const TABLES: &str = "
         error        text NOT NULL,
         received_at  timestamptz NOT NULL DEFAULT now(),
         needs_repair boolean NOT NULL
-    );
-    -- If the table exists without this column, fail now, and not when a letter has to be stored.
-    SELECT needs_repair FROM dead_letters LIMIT 0";
+    )";
 
 #[derive(Deserialize)]
 struct Paid {

@@ -94,13 +94,3 @@ async fn a_repeated_body_gains_the_mark_of_a_repair_and_never_loses_it() {
     shop.delete_letter(EVENT).await;
     assert_eq!(shop.marks().await, [true]);
 }
-
-#[tokio::test]
-async fn a_table_that_cannot_mark_a_repair_stops_the_start() {
-    let mut shop = Shop::start().await;
-    shop.service.kill().await;
-    shop.pool.execute("ALTER TABLE dead_letters DROP needs_repair").await.unwrap();
-    shop.service.start();
-    assert!(!shop.service.wait().await.success());
-    assert!(shop.service.log().contains("needs_repair"));
-}

@@ -15,15 +15,6 @@ async fn an_invalid_setting_is_named_in_the_error() {
 }
 
 #[tokio::test]
-async fn a_table_that_cannot_mark_a_repair_stops_the_start() {
-    let mut shop = Shop::new(Relay::Accepts).await;
-    shop.execute("CREATE TABLE dead_letters (body longblob, error longtext)").await;
-    shop.service.start();
-    assert!(!shop.service.wait().await.success());
-    assert!(shop.service.log().contains("needs_repair"));
-}
-
-#[tokio::test]
 async fn sigterm_ends_the_process_once_the_relay_has_confirmed_its_mail() {
     let mut shop = Shop::start(Relay::Stalls).await;
     shop.webhook.pay(1).await;

@@ -3,20 +3,17 @@
 use std::path::Path;
 use std::{env, fs, io};
 
-const REPLACEMENTS: [(&str, &str); 3] = [
-    ("Sqlite", "MySql"),
-    ("integer PRIMARY KEY AUTOINCREMENT", "bigint PRIMARY KEY AUTO_INCREMENT"),
-    ("PRAGMA journal_mode = WAL;", ""),
-];
-
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=src/main.rs");
     let program = fs::read_to_string("src/main.rs")?;
     // `include!` does not accept a crate's comment.
     let (comment, code) = program.split_at(program.find("\nuse ").expect("an import after the comment"));
     let mut code = code.to_owned();
-    for (from, to) in REPLACEMENTS {
-        assert!(comment.contains(from) && comment.contains(to), "the comment must say to replace `{from}` with `{to}`");
+    for row in comment.lines().filter(|line| line.starts_with("//! | `")) {
+        let mut code_spans = row.split('`').skip(1).step_by(2);
+        let from = code_spans.next().expect("the row starts with a code span");
+        let to = code_spans.next().unwrap_or_default();
+        assert!(code.contains(from), "the comment says to replace `{from}`, which is not in the code");
         code = code.replace(from, to);
     }
     fs::write(Path::new(&env::var_os("OUT_DIR").expect("cargo sets OUT_DIR")).join("mysql.rs"), code)

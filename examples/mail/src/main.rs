@@ -46,9 +46,9 @@
 //! The list doubles each backslash, and shows bytes outside ASCII in octal. `convert_from(body, 'UTF8')` gives one
 //! letter's body as you have to post it.
 
-use std::env;
 use std::num::NonZeroU64;
 use std::time::Duration;
+use std::{env, io};
 
 use anyhow::Context as _;
 use axum::{Json, Router, body::Bytes, extract::State, http::StatusCode, routing::post};
@@ -59,7 +59,8 @@ use idempotent_runtime::{Disposition, dead_letter, idempotent, is_transient, nee
 use lettre::{Address, AsyncSmtpTransport, AsyncTransport as _, Message, Tokio1Executor};
 use serde::{Deserialize, Serialize};
 use sqlx::{PgPool, PgTransaction};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
+use tokio_util::task::TaskTracker;
 
 const DATABASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A slow relay may already have the mail, so giving up sends it again. RFC 5321, section 4.5.3.2.6, advises this limit.
@@ -140,11 +141,18 @@ impl TaskHandler for SendReceipt {
     }
 }
 
+#[derive(Clone)]
+struct App {
+    pool: PgPool,
+    /// The tasks that are storing a letter that needs a repair. They outlast their request, and the process waits for them.
+    repairs: TaskTracker,
+}
+
 /// Answers 200 once the event is processed or stored as a dead letter.
 ///
 /// Check that your provider redelivers after any other status. If it does not, start from `examples/webhook`.
-async fn webhook(State(pool): State<PgPool>, body: Bytes) -> Result<&'static str, StatusCode> {
-    let Ok(result) = timeout(DATABASE_TIMEOUT, process_or_dead_letter(&pool, &body)).await else {
+async fn webhook(State(app): State<App>, body: Bytes) -> Result<&'static str, StatusCode> {
+    let Ok(result) = timeout(DATABASE_TIMEOUT, process_or_dead_letter(&app, body)).await else {
         eprintln!("the database timed out");
         return Err(StatusCode::SERVICE_UNAVAILABLE);
     };
@@ -154,26 +162,48 @@ async fn webhook(State(pool): State<PgPool>, body: Bytes) -> Result<&'static str
     })
 }
 
-async fn process_or_dead_letter(pool: &PgPool, body: &[u8]) -> sqlx::Result<&'static str> {
-    let result = match Json::from_bytes(body) {
-        Ok(Json(event)) => record_payment(pool, &event).await,
+async fn process_or_dead_letter(app: &App, body: Bytes) -> sqlx::Result<&'static str> {
+    let result = match Json::from_bytes(&body) {
+        Ok(Json(event)) => record_payment(&app.pool, &event).await,
         Err(error) => Err(dead_letter(error)),
     };
     match result {
         Ok(outcome) => Ok(outcome.as_str()),
+        Err(error) if needs_repair(&error) => {
+            eprintln!("needs a repair: {:?}", error.to_string());
+            app.repairs.spawn(store_for_repair(app.pool.clone(), body, error)).await.map_err(io::Error::from)?;
+            Ok("dead letter")
+        }
         Err(error) if Disposition::of(&error) == Disposition::DeadLetter => {
             eprintln!("dead letter: {:?}", error.to_string());
-            // A repeated body can come to need a repair, but never ceases to.
-            let insert = "
-                INSERT INTO dead_letters (hash, body, error, needs_repair) VALUES (sha256($1), $1, $2, $3)
-                ON CONFLICT (hash) DO UPDATE SET error = excluded.error, needs_repair = excluded.needs_repair
-                WHERE NOT dead_letters.needs_repair";
-            let text = error.to_string().replace('\0', "\\0"); // PostgreSQL text cannot contain NUL.
-            sqlx::query(insert).bind(body).bind(text).bind(needs_repair(&error)).execute(pool).await?;
+            store_letter(&app.pool, &body, &error).await?;
             Ok("dead letter")
         }
         Err(error) => Err(error),
     }
+}
+
+/// Tries until the letter is stored, because a redelivery would not report the error again.
+async fn store_for_repair(pool: PgPool, body: Bytes, error: sqlx::Error) {
+    loop {
+        match timeout(DATABASE_TIMEOUT, store_letter(&pool, &body, &error)).await {
+            Ok(Ok(())) => return,
+            Ok(Err(failure)) => eprintln!("cannot store a letter that needs a repair yet: {failure}"),
+            Err(_) => eprintln!("cannot store a letter that needs a repair yet: the database timed out"),
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+}
+
+async fn store_letter(pool: &PgPool, body: &[u8], error: &sqlx::Error) -> sqlx::Result<()> {
+    // A repeated body can come to need a repair, but never ceases to.
+    let insert = "
+        INSERT INTO dead_letters (hash, body, error, needs_repair) VALUES (sha256($1), $1, $2, $3)
+        ON CONFLICT (hash) DO UPDATE SET error = excluded.error, needs_repair = excluded.needs_repair
+        WHERE NOT dead_letters.needs_repair";
+    let text = error.to_string().replace('\0', "\\0"); // PostgreSQL text cannot contain NUL.
+    sqlx::query(insert).bind(body).bind(text).bind(needs_repair(error)).execute(pool).await?;
+    Ok(())
 }
 
 #[tokio::main]
@@ -200,11 +230,14 @@ async fn main() -> anyhow::Result<()> {
     let address = env::var("LISTEN").unwrap_or_else(|_| "127.0.0.1:3000".to_owned());
     let listener = tokio::net::TcpListener::bind(&address).await?;
     println!("listening on {address}");
-    let app = Router::new().route("/webhook", post(webhook)).with_state(pool);
+    let repairs = TaskTracker::new();
+    let router = Router::new().route("/webhook", post(webhook)).with_state(App { pool, repairs: repairs.clone() });
     // The worker returns on SIGTERM or Ctrl-C, and fails if it loses the database, so run this under a supervisor.
-    tokio::select! {
-        result = worker.run() => result?,
-        result = axum::serve(listener, app) => result?,
-    }
-    Ok(())
+    let result = tokio::select! {
+        result = worker.run() => result.map_err(anyhow::Error::from),
+        result = axum::serve(listener, router) => result.map_err(anyhow::Error::from),
+    };
+    repairs.close();
+    repairs.wait().await;
+    result
 }

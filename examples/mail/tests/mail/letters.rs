@@ -1,8 +1,8 @@
 //! A dead letter can be run again, unless it needs a repair.
 
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 
-use servers::{Database, Proxy, Service};
+use servers::{Database, Proxy, Service, eventually};
 use sqlx::{AssertSqlSafe, Executor as _, PgPool, Row as _};
 
 use crate::{documented, program};
@@ -18,7 +18,7 @@ struct Shop {
     address: String,
     proxy: Proxy,
     pool: PgPool,
-    _relay: TcpListener,
+    relay: TcpListener,
 }
 
 impl Shop {
@@ -29,13 +29,19 @@ impl Shop {
         let (service, address) = program(&relay, &database);
         let mut service = service.env("DATABASE_URL", proxy.url());
         service.start_until("listening").await;
-        Self { service, address, proxy, pool: PgPool::connect(database.direct_url()).await.unwrap(), _relay: relay }
+        Self { service, address, proxy, pool: PgPool::connect(database.direct_url()).await.unwrap(), relay }
     }
 
     /// Restarts the program, so that it prepares its statements again.
     async fn restart(&mut self) {
         self.service.kill().await;
         self.service.start_until("listening").await;
+    }
+
+    /// Makes the handler run `statement` in place of its first one, on connections that have not prepared that yet.
+    fn end_transaction_with(&self, statement: &str) {
+        let insert = "INSERT INTO payments (cents) VALUES ($1)";
+        self.proxy.rewrite(insert, &format!("{statement:0$}", insert.len()));
     }
 
     async fn answer(&self, body: &str) -> String {
@@ -82,8 +88,7 @@ async fn a_repeated_body_gains_the_mark_of_a_repair_and_never_loses_it() {
     assert_eq!(shop.answer(EVENT).await, "dead letter");
     assert_eq!(shop.marks().await, [false]);
 
-    let insert = "INSERT INTO payments (cents) VALUES ($1)";
-    shop.proxy.rewrite(insert, &format!("{:1$}", "ROLLBACK", insert.len()));
+    shop.end_transaction_with("ROLLBACK");
     shop.restart().await;
     assert_eq!(shop.answer(EVENT).await, "dead letter");
     assert_eq!(shop.marks().await, [true]);
@@ -92,5 +97,35 @@ async fn a_repeated_body_gains_the_mark_of_a_repair_and_never_loses_it() {
     shop.restart().await;
     assert_eq!(shop.answer(EVENT).await, "dead letter");
     shop.delete_letter(EVENT).await;
+    assert_eq!(shop.marks().await, [true]);
+}
+
+#[tokio::test]
+async fn storing_a_letter_that_needs_a_repair_outlasts_its_request_and_the_worker() {
+    const FAILURE: &str = "cannot store a letter";
+    let mut shop = Shop::start().await;
+    shop.end_transaction_with("COMMIT");
+    shop.pool.execute("ALTER TABLE dead_letters ADD CONSTRAINT refuse CHECK (false)").await.unwrap();
+    // The provider hangs up, and its resend does not show the error.
+    tokio::select! {
+        answer = shop.answer(EVENT) => panic!("answered {answer:?} without the letter"),
+        () = eventually("storing fails", async || shop.service.count(FAILURE) > 0) => {}
+    }
+    assert_eq!(shop.answer(EVENT).await, "duplicate");
+
+    // The worker fails when it cannot record a job's result.
+    shop.relay.set_nonblocking(true).unwrap();
+    let mut connections = Vec::new();
+    eventually("the handler's job is running", async || {
+        connections.extend(shop.relay.accept());
+        !connections.is_empty()
+    })
+    .await;
+    shop.proxy.go_offline();
+    drop(connections);
+    eventually("the worker's failure ends the server", async || TcpStream::connect(&shop.address).is_err()).await;
+    shop.pool.execute("ALTER TABLE dead_letters DROP CONSTRAINT refuse").await.unwrap();
+    shop.proxy.go_online();
+    assert!(!shop.service.wait().await.success());
     assert_eq!(shop.marks().await, [true]);
 }

@@ -13,6 +13,9 @@ pub(crate) const SCHEMA: &str = "
     CREATE TABLE IF NOT EXISTS customers (id text PRIMARY KEY);
     INSERT INTO customers SELECT 'cust_' || number FROM generate_series(1, 100) number ON CONFLICT DO NOTHING";
 
+/// The consumer name of [`write()`], for `messages_to_repair`. This is its default.
+pub(crate) const CONSUMER: &str = concat!(env!("CARGO_PKG_NAME"), ".write");
+
 #[derive(serde::Serialize, serde::Deserialize)]
 pub(crate) struct Invoice {
     pub(crate) month: String,
@@ -30,10 +33,10 @@ impl Invoice {
 ///
 /// The key describes the work, because a job gets a new id each time it is queued. There is no `retention`, because
 /// someone can queue an old month again at any time.
-// Before you deploy a copy, add a `consumer` with a name of your own.
+// Before you deploy a copy, add a `consumer` with a name of your own, and set `CONSUMER` to the same name.
 #[idempotent(key = "invoice:{invoice.month}:{invoice.customer}")]
 pub(crate) async fn write(tx: &mut PgTransaction<'_>, invoice: &Invoice) -> sqlx::Result<()> {
-    repairs::check(tx, &invoice.repair_key()).await?;
+    repairs::check(tx, CONSUMER, &invoice.repair_key()).await?;
     sqlx::query("INSERT INTO invoices (month, customer) VALUES ($1, $2)")
         .bind(&invoice.month)
         .bind(&invoice.customer)

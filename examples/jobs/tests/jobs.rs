@@ -102,7 +102,8 @@ async fn a_redrive_leaves_a_job_that_needs_a_repair_and_runs_the_others() {
         database.wait_for("SELECT count(*) FROM apalis.jobs WHERE status IN ('Done', 'Killed')", 303).await;
         let written = sqlx::query_scalar::<_, String>("SELECT customer FROM invoices WHERE month = '2026-11'");
         assert_eq!(written.fetch_all(&database.pool).await.unwrap(), ["other"], "{ending}");
-        let to_repair = sqlx::query_scalar::<_, String>("SELECT key FROM messages_to_repair");
+        let select = "SELECT key FROM messages_to_repair WHERE consumer IN (SELECT consumer FROM processed_messages)";
+        let to_repair = sqlx::query_scalar::<_, String>(select);
         assert_eq!(to_repair.fetch_all(&database.pool).await.unwrap(), ["invoice:2026-11:broken"], "{ending}");
     }
 }

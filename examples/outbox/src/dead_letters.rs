@@ -9,6 +9,7 @@ use futures_util::TryStreamExt as _;
 use idempotent_runtime::needs_repair;
 
 use crate::bank::Bank;
+use crate::handlers::{CREDIT_CONSUMER, PAY_CONSUMER};
 
 /// A payment or a deposit.
 #[derive(serde::Deserialize)]
@@ -20,7 +21,8 @@ struct Transfer {
 pub(crate) async fn store(bank: &Bank, subject: &str, payload: &[u8], error: &anyhow::Error) -> anyhow::Result<()> {
     if needs_repair(error.as_ref()) {
         let transfer: Transfer = serde_json::from_slice(payload)?;
-        repairs::store(&bank.pool, &transfer.id, payload, error).await;
+        let consumer = if subject == format!("{}.pay", bank.name) { PAY_CONSUMER } else { CREDIT_CONSUMER };
+        repairs::store(&bank.pool, consumer, &transfer.id, payload, error).await;
         return Ok(());
     }
     // The reason is only logged, because a header could push the message over the server's size limit.

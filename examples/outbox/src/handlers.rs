@@ -12,6 +12,11 @@ use sqlx::PgTransaction;
 use crate::bank::{BANKS, Bank};
 use crate::outbox::{self, Deposit};
 
+/// The consumer name of [`pay`], for `messages_to_repair`. This is its default.
+pub(crate) const PAY_CONSUMER: &str = concat!(env!("CARGO_PKG_NAME"), ".pay");
+/// Must match `consumer` in the attribute of [`credit`].
+pub(crate) const CREDIT_CONSUMER: &str = "outbox.take";
+
 const NO_BALANCE: &str = "the `balance` table is empty: insert the opening balance";
 
 #[derive(Deserialize)]
@@ -32,10 +37,10 @@ pub(crate) async fn dispatch(bank: &Bank, subject: &str, payload: &[u8]) -> anyh
 }
 
 /// Debits the balance, and adds a deposit to the outbox. The claim, the debit and the deposit commit together.
-// Before you deploy a copy, give each handler a `consumer` with a name of your own.
+// Before you deploy a copy, give each handler a `consumer` with a name of your own, and set its constant to that name.
 #[idempotent(key = "{payment.id}")]
 async fn pay(tx: &mut PgTransaction<'_>, bank: &Bank, payment: &Payment) -> anyhow::Result<()> {
-    repairs::check(tx, &payment.id).await?;
+    repairs::check(tx, PAY_CONSUMER, &payment.id).await?;
     if !BANKS.contains(&payment.to.as_str()) {
         return Err(dead_letter(format!("unknown bank {:?}", payment.to)).into());
     }
@@ -53,7 +58,7 @@ async fn pay(tx: &mut PgTransaction<'_>, bank: &Bank, payment: &Payment) -> anyh
 /// Credits a deposit from the other bank.
 #[idempotent(key = "{deposit.id}", consumer = "outbox.take")]
 async fn credit(tx: &mut PgTransaction<'_>, deposit: &Deposit) -> anyhow::Result<()> {
-    repairs::check(tx, &deposit.id).await?;
+    repairs::check(tx, CREDIT_CONSUMER, &deposit.id).await?;
     if deposit.cents < 0 {
         return Err(dead_letter("`cents` must not be negative").into());
     }

@@ -13,7 +13,7 @@ use lapin::types::FieldTable;
 use lapin::{Channel, Connection, ConnectionProperties};
 use sqlx::PgPool;
 
-use crate::handler::{CreditGranted, grant_credit};
+use crate::handler::{CONSUMER, CreditGranted, grant_credit};
 use crate::publisher::Publisher;
 use crate::queues::{self, CREDITS, REPLY_SUCCESS};
 
@@ -98,7 +98,7 @@ impl Consumer {
             }
             Err(error) if needs_repair(&error) => {
                 let event: CreditGranted = serde_json::from_slice(&delivery.data)?;
-                repairs::store(&self.pool, &event.id, &delivery.data, error).await;
+                repairs::store(&self.pool, CONSUMER, &event.id, &delivery.data, error).await;
                 with_timeout(delivery.ack(BasicAckOptions::default())).await??;
             }
             Err(error) => match self.policy.verdict(attempt, &error) {

@@ -8,6 +8,9 @@ pub(crate) const SCHEMA: &str = "
     CREATE TABLE IF NOT EXISTS accounts (id bigint PRIMARY KEY, cents bigint NOT NULL);
     CREATE TABLE IF NOT EXISTS sqs_dead_letters (message_id text PRIMARY KEY, body bytea, error text)";
 
+/// The consumer name of [`grant_credit`], for `messages_to_repair`. This is its default.
+pub(crate) const CONSUMER: &str = concat!(env!("CARGO_PKG_NAME"), ".grant_credit");
+
 #[derive(serde::Deserialize)]
 pub(crate) struct CreditGranted {
     pub(crate) id: String,
@@ -22,7 +25,7 @@ pub(crate) struct CreditGranted {
 ///
 /// SQS keeps a message for up to 14 days, but every redrive restarts that period. The retention covers five redrives.
 /// A message whose `granted_at` is even older becomes a dead letter, because its claim may have been purged.
-// Before you deploy a copy, add a `consumer` with a name of your own.
+// Before you deploy a copy, add a `consumer` with a name of your own, and set `CONSUMER` to the same name.
 #[idempotent(
     key = "{event.id}",
     retention = "90d",
@@ -30,7 +33,7 @@ pub(crate) struct CreditGranted {
     batch(name = "grant_credits", over = "event")
 )]
 pub(crate) async fn grant_credit(tx: &mut PgTransaction<'_>, event: &CreditGranted) -> sqlx::Result<i64> {
-    repairs::check(tx, &event.id).await?;
+    repairs::check(tx, CONSUMER, &event.id).await?;
     // `fetch_one` fails if the account does not exist. That error is retried, since the account may be created later.
     sqlx::query_scalar("UPDATE accounts SET cents = cents + $1 WHERE id = $2 RETURNING cents")
         .bind(event.cents)

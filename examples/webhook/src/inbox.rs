@@ -109,7 +109,7 @@ impl TaskHandler for ProcessDelivery {
             // If the process dies before this statement, the job runs again and `count_event` skips the duplicate.
             Ok(_) => remove(pool, &delivery.id).await,
             Err(error) if needs_repair(&error) => {
-                repairs::store(pool, &delivery.id, delivery.payload.as_bytes(), error).await;
+                repairs::store(pool, activity::CONSUMER, &delivery.id, delivery.payload.as_bytes(), error).await;
                 remove(pool, &delivery.id).await
             }
             Err(error)

@@ -135,8 +135,33 @@ async fn a_redrive_leaves_a_message_that_needs_a_repair_and_runs_the_others() {
         assert!(north.redrive().await.contains("redrove 2 messages and 0 jobs"));
         client.wait_until_idle(&[&north]).await;
         assert_eq!((north.balance_change().await, client.count("south.*").await), (-70, 2), "{ending}");
-        assert_eq!(north.number("SELECT count(*) FROM messages_to_repair WHERE key = '1'").await, 1, "{ending}");
+        let to_repair = "
+            SELECT count(*) FROM messages_to_repair
+            WHERE consumer IN (SELECT consumer FROM processed_messages) AND key = '1'";
+        assert_eq!(north.number(to_repair).await, 1, "{ending}");
     }
+}
+
+#[tokio::test]
+async fn a_deposit_that_needs_a_repair_blocks_its_copy_but_no_payment_with_its_id() {
+    const DEPOSIT: &str = r#"{"id":"1","cents":70}"#;
+    let (database, nats) = (Database::postgres().await, Server::nats().await);
+    let url = database.url().to_owned();
+    let proxy = Proxy::start(&url).await;
+    proxy.rewrite("UPDATE balance SET cents = cents + $1", &format!("{:37}", "COMMIT"));
+    let north = Bank::open("north", database, &nats, 1).await.reconnect(proxy.url()).await;
+    let client = Client::connect(&nats).await;
+    client.publish("north.deposit", DEPOSIT).await;
+    client.wait_until_idle(&[&north]).await;
+
+    // After a `ROLLBACK`, there would be no claim to stop a copy.
+    north.execute("DELETE FROM processed_messages").await;
+    let north = north.reconnect(&url).await;
+    client.publish("north.deposit", DEPOSIT).await;
+    client.pay(1, "north", "south", 5).await;
+    client.wait_until_idle(&[&north]).await;
+    assert_eq!(north.balance_change().await, -5);
+    assert_eq!((client.count("dead.north.deposit").await, client.count("dead.north.pay").await), (1, 0));
 }
 
 #[tokio::test]

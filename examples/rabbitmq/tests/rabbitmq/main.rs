@@ -184,7 +184,9 @@ async fn a_message_that_needs_a_repair_is_kept_from_the_dead_letters_and_its_cop
     proxy.rewrite("UPDATE accounts", "COMMIT -- ounts");
     let mut setup = setup.restart_with("DATABASE_URL", proxy.url()).await;
     setup.publish_credits(0..1, ACCOUNT).await;
-    let to_repair = "SELECT count(*) FROM messages_to_repair WHERE key = 'credit-0'";
+    let to_repair = "
+        SELECT count(*) FROM messages_to_repair
+        WHERE consumer IN (SELECT consumer FROM processed_messages) AND key = 'credit-0'";
     setup.database.wait_for(to_repair, 1).await;
     let url = setup.database.server.url().to_owned();
     setup = setup.restart_with("DATABASE_URL", &url).await;

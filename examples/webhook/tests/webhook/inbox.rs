@@ -108,7 +108,9 @@ async fn a_redrive_leaves_a_delivery_that_needs_a_repair_and_runs_the_others() {
         receiver.wait_until_idle().await;
 
         assert_eq!(receiver.effects().await, 1, "{ending}");
-        let to_repair = sqlx::query_as("SELECT key, payload FROM messages_to_repair");
+        let to_repair = sqlx::query_as(
+            "SELECT key, payload FROM messages_to_repair WHERE consumer IN (SELECT consumer FROM processed_messages)",
+        );
         let to_repair: Vec<(String, Vec<u8>)> = to_repair.fetch_all(&receiver.pool).await.unwrap();
         assert_eq!(to_repair, [("broken".to_owned(), EVENT.into())], "{ending}");
     }

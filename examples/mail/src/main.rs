@@ -59,6 +59,7 @@ use idempotent_runtime::{Disposition, dead_letter, idempotent, is_transient, nee
 use lettre::{Address, AsyncSmtpTransport, AsyncTransport as _, Message, Tokio1Executor};
 use serde::{Deserialize, Serialize};
 use sqlx::{PgPool, PgTransaction};
+use tokio::signal;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::TaskTracker;
 
@@ -206,6 +207,23 @@ async fn store_letter(pool: &PgPool, body: &[u8], error: &sqlx::Error) -> sqlx::
     Ok(())
 }
 
+/// Returns a future that completes on `SIGTERM` or Ctrl-C.
+fn stop_signal() -> io::Result<impl Future<Output = ()>> {
+    let (mut terminate, mut interrupt) = cfg_select! {
+        unix => (
+            signal::unix::signal(signal::unix::SignalKind::terminate())?,
+            signal::unix::signal(signal::unix::SignalKind::interrupt())?,
+        ),
+        windows => (signal::windows::ctrl_shutdown()?, signal::windows::ctrl_c()?),
+    };
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => eprintln!("shutdown requested"),
+            _ = interrupt.recv() => eprintln!("shutdown requested"),
+        }
+    })
+}
+
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt::init();
@@ -223,6 +241,8 @@ async fn main() -> anyhow::Result<()> {
         .local_queue(LocalQueueConfig::default().with_size(CONCURRENT_MAILS)) // drains a backlog without pausing
         .heartbeat_interval(Duration::from_secs(30)) // enables recovery of a killed worker's jobs
         .on(JobRecovery, |_| async { JobRecoveryResult::FailWithBackoff }) // counts a crash as an attempt
+        .listen_os_shutdown_signals(false) // would also stop at SIGPIPE, which a client causes by hanging up
+        .shutdown_signal(stop_signal()?)
         .shutdown_grace_period(GRACE_PERIOD)
         .init() // creates the queue's schema
         .await?;

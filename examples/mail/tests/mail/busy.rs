@@ -1,4 +1,4 @@
-//! A slow relay while every slot is in use, and two instances at once.
+//! A slow relay while every slot is in use, signals, and two instances at once.
 
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
@@ -88,6 +88,21 @@ async fn check_shutdown_resends_nothing(signal: &str) {
     pool.execute("UPDATE graphile_worker._private_jobs SET run_at = now()").await.unwrap();
     service.start_until("listening").await;
     receipts.assert_one_for_each_payment(&pool).await;
+}
+
+/// A write to a client that has hung up raises this signal.
+#[tokio::test]
+async fn sigpipe_stops_nothing() {
+    let relay = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (mut service, address, pool) = start(&relay).await;
+    let receipts = Receipts::collect(relay, Duration::ZERO);
+    assert_eq!(post(&address, "evt_0", 0).await, 200);
+    wait_until(&pool, IS_DRAINED).await;
+
+    service.signal("PIPE").await;
+    pay(&address).await;
+    receipts.assert_one_for_each_payment(&pool).await;
+    service.terminate().await;
 }
 
 #[tokio::test]

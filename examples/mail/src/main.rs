@@ -30,6 +30,9 @@
 //! );
 //! ```
 //!
+//! A restart of the database can send a mail twice: if the queue cannot delete the job of a mail that the relay has
+//! accepted, that job runs again.
+//!
 //! # Events that were not processed
 //!
 //! An event that can never be processed is stored as a dead letter, once for each distinct body. To run it again, follow
@@ -252,7 +255,7 @@ async fn main() -> anyhow::Result<()> {
     println!("listening on {address}");
     let repairs = TaskTracker::new();
     let router = Router::new().route("/webhook", post(webhook)).with_state(App { pool, repairs: repairs.clone() });
-    // The worker returns on SIGTERM or Ctrl-C, and fails if it loses the database, so run this under a supervisor.
+    // The worker returns on SIGTERM or Ctrl-C, and can fail if it loses the database, so run this under a supervisor.
     let result = tokio::select! {
         result = worker.run() => result.map_err(anyhow::Error::from),
         result = axum::serve(listener, router) => result.map_err(anyhow::Error::from),

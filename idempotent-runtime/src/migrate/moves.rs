@@ -19,9 +19,9 @@ pub(super) fn log_shared_names(handlers: &[&Registration], recorded: &[Record], 
     for SharedName { name, other_crate, .. } in find_shared_names(handlers, recorded) {
         tracing::warn!(
             schema,
-            "`{name}` has also started in another module, of a crate named `{other_crate}`, so both share its claims. If \
-             the two do different work and can get the same key or entity, each skips the other's messages: follow \
-             \"Correct a wrong key\" in `idempotent_runtime::guide::changing` for both. Otherwise put \
+            "`{name}` has also started in another module or binary, whose crate is named `{other_crate}`, so both share its \
+             claims. If the two do different work and can get the same key or entity, each skips the other's messages: \
+             follow \"Correct a wrong key\" in `idempotent_runtime::guide::changing` for both. Otherwise put \
              `consumer = {name:?}` in its attribute, which ends this warning"
         );
     }
@@ -50,22 +50,23 @@ fn find_shared_names<'a>(handlers: &[&Registration], recorded: &'a [Record]) -> 
 }
 
 /// Returns the text of the refusal. Keeping the name skips messages if the work differs, and a new name repeats them if it
-/// does not, so each has its condition.
+/// does not, so the question comes before the line to copy.
 ///
 /// The other work needs another function too, because in the same crate, a new `consumer` alone looks like a rename.
 fn describe_moves(names: &[SharedName<'_>], schema: Option<&str>) -> String {
     let list = |format: fn(&SharedName<'_>) -> String| names.iter().map(format).collect::<Vec<_>>().join(", and ");
     format!(
-        "a handler has moved, or has the same default name as another{}: {}. If it is one handler, keep its name: put {} \
-         in its attribute. That applies if you have moved it, also between `src/main.rs` and `src/lib.rs`, renamed its \
-         module or binary, or included it in two binaries. If the two do different work, each would skip the other's \
-         messages: give the one that has had no real message in any deployment a new function name and a new `consumer`, \
-         and give the other its present name as `consumer`. If both have had some, follow \"Correct a wrong key\" in \
-         `idempotent_runtime::guide::changing` for both. If you are rolling back a move, or the other was a draft whose \
-         messages do not matter, follow \"Forget a draft\" instead",
+        "a handler has the same default name as another, or has moved{}: {}. Does it do the same work as the handler \
+         there? If not, each would skip the other's messages: give the one that has had no real message in any \
+         deployment a new function name and a new `consumer`, and give the other its present name as `consumer`. If both \
+         have had some, follow \"Correct a wrong key\" in `idempotent_runtime::guide::changing` for both. Only if it is \
+         one handler, because you have moved it, renamed its module or binary, or included it in two binaries, keep its \
+         name: put {} in its attribute. If you are rolling back a move, or the other was a draft whose messages do not \
+         matter, follow \"Forget a draft\" instead",
         in_schema(schema),
         list(|SharedName { name, module, other_crate, .. }| format!(
-            "`{name}` is in `{module}`, but has only started in another module, of a crate named `{other_crate}`"
+            "`{name}`, in `{module}`, has so far started in another module or binary, whose crate is named \
+             `{other_crate}`"
         )),
         list(|shared| format!("`consumer = {:?}`", shared.name)),
     )

@@ -16,6 +16,7 @@ use std::time::Duration;
 use axum::Router;
 use serde_json::json;
 use servers::{Database, Server, eventually};
+use sqlx::PgPool;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::task::TaskTracker;
@@ -98,19 +99,21 @@ async fn the_whole_request_is_compared() {
 
 #[tokio::test]
 async fn a_nested_router_compares_the_whole_path() {
-    let (api, _service) = Api::start(Database::postgres().await).await;
-    let router = routes::router(api.pool.clone(), TaskTracker::new());
+    let pool = PgPool::connect(Database::postgres().await.url()).await.unwrap();
+    idempotent_runtime::migrate(&pool).await.unwrap();
+    sqlx::raw_sql(include_str!("../../src/schema.sql")).execute(&pool).await.unwrap();
+    let router = routes::router(pool.clone(), TaskTracker::new());
     let app = Router::new().nest("/eu", router.clone()).nest("/us", router);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(axum::serve(listener, app).into_future());
-    let [eu, us] = ["eu", "us"].map(|region| Api { url: format!("http://{address}/{region}"), ..api.clone() });
+    let [eu, us] = ["eu", "us"].map(|region| Api { url: format!("http://{address}/{region}"), pool: pool.clone() });
 
     let first = eu.pay("1", PAYMENT).await;
     assert_eq!(us.pay("1", PAYMENT).await.status, 422);
     assert_eq!(first.headers["location"], "/eu/accounts/alice/payments/1");
     assert_eq!(eu.pay("1", PAYMENT).await, Response { replayed: true, ..first });
-    assert_eq!(api.payments().await, 1);
+    assert_eq!(eu.payments().await, 1);
 }
 
 /// The example of 0.3.0 stored these. If they change, a deployed copy can answer a retry with 422.

@@ -23,19 +23,24 @@ struct Suspect<'a> {
     has_default_name: bool,
     /// The old names that the program lacks.
     missing: BTreeSet<&'a str>,
-    /// Those that it still has, as a copy in a new package may.
+    /// Those that it still links from another package.
     linked: BTreeSet<&'a str>,
 }
 
 impl<'a> Suspect<'a> {
     fn find(new: &Registration, handlers: &[&Registration], recorded: &'a [Record]) -> Option<Self> {
-        let is_linked = |name: &str| handlers.iter().any(|entry| entry.handler.consumer == name);
-        let replaced = recorded.iter().filter(|old| {
-            may_have_changed_package(new, old) || (may_be_renamed_in_package(new, old) && !is_linked(&old.name))
-        });
-        let replaced = replaced.filter(|old| !is_removed(&old.name) && !is_superseded(old, recorded));
-        let (linked, missing): (BTreeSet<_>, BTreeSet<_>) =
-            replaced.map(|old| old.name.as_str()).partition(|name| is_linked(name));
+        let (mut missing, mut linked) = (BTreeSet::new(), BTreeSet::new());
+        for old in recorded.iter().filter(|old| may_have_changed_package(new, old) || may_be_renamed(new, old)) {
+            match handlers.iter().find(|entry| entry.handler.consumer == old.name) {
+                Some(original) if may_have_changed_package(new, old) && original.package() != new.package() => {
+                    linked.insert(old.name.as_str());
+                }
+                None if !is_removed(&old.name) && !is_superseded(old, recorded) => {
+                    missing.insert(old.name.as_str());
+                }
+                _ => {}
+            }
+        }
         let (name, has_default_name) = (new.handler.consumer, new.handler.has_default_name);
         (!missing.is_empty() || !linked.is_empty()).then_some(Self { name, has_default_name, missing, linked })
     }
@@ -48,16 +53,16 @@ fn may_have_changed_package(new: &Registration, old: &Record) -> bool {
 }
 
 /// Returns whether the function may have had a recorded name in its own package.
-///
-/// The package's other binaries have handlers of their own, but code often moves between `src/main.rs` and `src/lib.rs`.
-fn may_be_renamed_in_package(new: &Registration, old: &Record) -> bool {
-    if new.handler.has_default_name {
-        let package = |name| str::split_once(name, '.').map(|(package, _)| package);
-        return package(&old.name) == package(new.handler.consumer) && old.may_have_crate_name_of(new);
-    }
-    // Two crates that state their names may each have a function with one name, and start in either order.
-    let is_near = if old.is_stated() { old.may_be_from_crate_of(new) } else { old.may_have_crate_name_of(new) };
-    old.name == new.handler.default_name && is_near
+fn may_be_renamed(new: &Registration, old: &Record) -> bool {
+    let may_be_old_name = if new.handler.has_default_name {
+        old.name.split_once('.').is_some_and(|(package, _)| package == new.package())
+    } else {
+        old.name == new.handler.default_name
+    };
+    // The package's other crates have handlers of their own, but a default name is followed between `src/main.rs` and
+    // `src/lib.rs`. If a record does not say which kind its name is, it counts as the new one's kind.
+    let was_default_name = old.has_default_name().unwrap_or(new.handler.has_default_name);
+    may_be_old_name && if was_default_name { old.may_have_crate_name_of(new) } else { old.may_be_from_crate_of(new) }
 }
 
 /// Returns the text of the refusal.

@@ -27,7 +27,8 @@ pub(super) fn require_migrated() -> sqlx::Result<()> {
         Some(name) if !HAS_MIGRATED.load(Ordering::Relaxed) => Err(not_migrated(format!(
             "this process delivers nothing until it has checked the default name `{name}`, because old messages would \
              run again if that has changed. At startup, call `idempotent_runtime::migrate`, or `migrate_in` if each \
-             tenant has its own tables, and stop if that fails. It needs no DDL rights once the tables exist"
+             tenant has its own tables, and stop if that fails. It needs no DDL rights once the tables exist. Rename \
+             nothing in the deploy that adds that call, because it has no earlier name to compare"
         ))),
         _ => Ok(()),
     }

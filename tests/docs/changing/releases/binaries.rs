@@ -56,6 +56,12 @@ async fn a_library_adds_a_handler_beside_those_of_a_binary_with_its_name_once_it
         site.assert_effects("pay", &events(2)).await;
         site.assert_effects("ship", &events(2)).await;
     }
+    // New tables can meet them in the other order.
+    for site in Site::all().await {
+        for release in [&stated, &main] {
+            assert_eq!(site.run(release, &[]).await, "");
+        }
+    }
 }
 
 /// Each has a function `pay`, and the first states the name that the others would have by default.
@@ -66,10 +72,14 @@ async fn those_that_state_their_names_start_in_any_order_and_deliver_without_mig
     let library = Release::of(LIBRARY, &[stating("refund")]);
     let worker = Release::of(Crate { name: "worker", ..SHOP }, &[stating("ship")]);
     let command = Release::starting_with("", SHOP, &[stating("pay")]);
-    for order in [[&main, &library, &worker], [&worker, &library, &main]] {
+    let (forwards, backwards) = ([&main, &library, &worker], [&worker, &library, &main]);
+    for (order, from_format_6) in [(forwards, false), (forwards, true), (backwards, false)] {
         for site in Site::all_and_a_tenant().await {
             for release in order {
                 assert_eq!(site.run(release, &events(1)).await, "");
+                if from_format_6 {
+                    site.rewrite_as_format(6).await;
+                }
             }
             assert_eq!(site.run(&command, &events(2)).await, "");
             for (work, count) in [("pay", 2), ("refund", 1), ("ship", 1)] {

@@ -55,9 +55,14 @@ async fn a_new_tenant_refuses_the_rollback_of_a_move_only_if_that_deploy_also_st
 
 #[tokio::test]
 async fn a_program_with_default_names_is_upgraded_and_gains_handlers_without_a_warning() {
-    let handlers =
-        [handler("pay", KEY), handler("bill", KEY).in_module("billing"), handler("ship", KEY).in_module("a")];
-    let (deployed, grown) = (Release::new(&handlers[..2]), Release::new(&handlers));
+    let handlers = [
+        handler("pay", KEY),
+        handler("bill", KEY).in_module("billing"),
+        // Its name ends in that of the next function.
+        doing("dispatch", "dispatch", r#"consumer = "orders.ship""#),
+        handler("ship", KEY).in_module("shipping"),
+    ];
+    let (deployed, grown) = (Release::new(&handlers[..3]), Release::new(&handlers));
     for format in [4, 6] {
         for site in Site::all_and_a_tenant().await {
             site.run(&deployed, &events(1)).await;
@@ -65,7 +70,7 @@ async fn a_program_with_default_names_is_upgraded_and_gains_handlers_without_a_w
             for release in [&deployed, &grown, &deployed, &grown] {
                 assert_eq!(site.run(release, &events(2)).await, "");
             }
-            for name in ["pay", "bill", "ship"] {
+            for name in ["pay", "bill", "dispatch", "ship"] {
                 site.assert_effects(name, &events(2)).await;
             }
         }

@@ -2,7 +2,8 @@
 
 use idempotent_runtime::Claim;
 
-use super::{Crate, LIBRARY, MIGRATE, Release, SHOP, Site, advised, doing, events};
+use super::{Crate, Handler, LIBRARY, MIGRATE, Release, SHOP, Site, advised, doing, events};
+use crate::readme::run;
 
 const OLD_NAME: &str = r#"consumer = "shop.bill""#;
 
@@ -38,30 +39,37 @@ async fn a_rename_with_a_move_from_the_binary_to_the_library_is_refused() {
         for release in [&renamed, &mistyped] {
             assert_eq!(advised(&site.refusal(release, &events(3)).await, "consumer ="), OLD_NAME);
         }
+        site.rewrite_as_format(6).await;
+        site.refusal(&renamed, &events(3)).await;
         assert_eq!(site.run(&corrected, &events(3)).await, "");
         site.assert_effects("bill", &events(3)).await;
     }
 }
 
-/// The module `original` stands for the old package, which the new one depends on.
 #[tokio::test]
 async fn a_copy_in_a_new_package_is_refused_although_it_links_the_original() {
     const BILLING: Crate = Crate { package: "billing", name: "billing", ..SHOP };
     const OWN_NAME: &str = r#"consumer = "billing.bill""#;
     let deployed = Release::of(LIBRARY, &[doing("bill", "bill", "")]);
-    let original = doing("bill", "bill", OLD_NAME).in_module("original");
-    let copied = Release::of(BILLING, &[original.clone().called_by(""), doing("bill", "bill", "")]);
-    let calling_it = Release::of(BILLING, std::slice::from_ref(&original));
+    let (library, mut rustc) = Release::prepare("", LIBRARY, &[doing("bill", "bill", "")]);
+    run(library.directory.path(), rustc.arg("--crate-type=rlib"));
+    let linking_the_original = |copy: Handler| {
+        let import = Handler { source: "use shop as _;".to_owned(), call: String::new() };
+        let (release, mut rustc) = Release::prepare(MIGRATE, BILLING, &[import, copy]);
+        run(release.directory.path(), rustc.args(["--extern", "shop", "-L"]).arg(library.directory.path()));
+        release
+    };
+    let copied = linking_the_original(doing("bill", "bill", ""));
     let taking_its_name = Release::of(BILLING, &[doing("bill", "bill", OLD_NAME)]);
-    let with_other_work = Release::of(BILLING, &[original, doing("other", "bill", OWN_NAME)]);
-    for (corrected, others) in [(&calling_it, 0), (&taking_its_name, 0), (&with_other_work, 3)] {
+    let with_other_work = linking_the_original(doing("other", "bill", OWN_NAME));
+    for (corrected, bills, others) in [(&taking_its_name, 3, 0), (&with_other_work, 2, 3)] {
         for site in Site::all().await {
             site.run(&deployed, &events(2)).await;
             let error = site.refusal(&copied, &events(3)).await;
             // A program cannot state the removal of a handler that it has.
             assert!(error.contains(OLD_NAME) && error.contains(OWN_NAME) && !error.contains("removed!"), "{error}");
             assert_eq!(site.run(corrected, &events(3)).await, "");
-            site.assert_effects("bill", &events(3)).await;
+            site.assert_effects("bill", &events(bills)).await;
             site.assert_effects("other", &events(others)).await;
         }
     }

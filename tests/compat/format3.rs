@@ -37,6 +37,7 @@ async fn stored_rows_stay_effective<DB: Engine>() {
 /// A redelivery also succeeds if the fingerprints are not compared at all, so only a mismatch proves the comparison.
 async fn stored_fingerprints_reject_other_content<DB: Engine>() {
     let db = TestDb::<DB>::load("format3").await;
+    migrate(&db.pool).await.unwrap();
     let mut errors: Vec<_> = refund_all(&db.pool, 101).await.unwrap().into_iter().map(Result::unwrap_err).collect();
     for mut event in events() {
         event["data"] = json!(10);

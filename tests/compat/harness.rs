@@ -4,7 +4,7 @@ use std::assert_matches;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use idempotent_runtime::{Database, Error, Outcome, Template, position_of, purge};
+use idempotent_runtime::{Database, Error, Outcome, Template, migrate, position_of, purge};
 use sqlx::migrate::{Migrate, Migrator};
 use sqlx::pool::PoolOptions;
 use sqlx::{AssertSqlSafe, MySql, Pool, Postgres, Row as _, Sqlite};
@@ -147,8 +147,14 @@ impl<DB: Engine> TestDb<DB> {
     }
 }
 
+/// Lets this process, which has default names, deliver to tables that `migrate` must not touch.
+pub(crate) async fn allow_deliveries() {
+    migrate(&TestDb::<Sqlite>::empty().await.pool).await.unwrap();
+}
+
 /// Checks that the rows of a fixture still decide deliveries, and that new messages run.
 pub(crate) async fn assert_fixture_is_effective<DB: Engine>(pool: &Pool<DB>) {
+    allow_deliveries().await;
     let expected = [&["duplicate"; 10][..], &["replayed"; 2], &["duplicate"; 2], &["stale"; 2], &["duplicate"]];
     assert_eq!(deliver_all(pool).await.unwrap(), expected.concat());
 

@@ -4,13 +4,14 @@ use idempotent_runtime::migrate;
 use sqlx::Sqlite;
 
 use crate::golden::format2::deliver_all;
-use crate::harness::{Engine, TestDb, assert_fixture_is_effective, migrator};
+use crate::harness::{Engine, TestDb, allow_deliveries, assert_fixture_is_effective, migrator};
 
 test_on_all_databases!(files_create_the_released_tables, files_upgrade_as_migrate_does, files_keep_format_2_as_it_is);
 
 async fn files_create_the_released_tables<DB: Engine>() {
     let (released, db) = (TestDb::<DB>::load("format2").await, TestDb::<DB>::empty().await);
     migrator::<DB>().await.run(&db.pool).await.unwrap();
+    allow_deliveries().await;
     assert_eq!(deliver_all(&db.pool).await.unwrap(), ["processed"; 17]);
     assert_eq!(db.run(DB::DESCRIBE).await, released.run(DB::DESCRIBE).await);
 }

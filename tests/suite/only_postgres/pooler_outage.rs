@@ -42,7 +42,9 @@ async fn fails_requests(bouncer: &Server) -> bool {
 /// Stops the server behind a pool, and counts the logins during one call.
 async fn logins_in_an_outage(options: PgPoolOptions, call: Call) -> usize {
     let mut server = Server::own_postgres().await;
-    let bouncer = Server::pgbouncer(&server.database().await).await;
+    let database = server.database().await;
+    let bouncer = Server::pgbouncer(&database).await;
+    migrate(&PgPool::connect(database.url()).await.unwrap()).await.unwrap();
     let pool = options.connect(bouncer.url()).await.unwrap();
     server.stop().await;
     eventually("PgBouncer has noticed the outage", async || fails_requests(&bouncer).await).await;

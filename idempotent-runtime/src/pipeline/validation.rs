@@ -2,7 +2,6 @@
 //!
 //! A mistake of the program is an `InvalidArgument`, which is retried, so that it does not drain a queue into dead letters.
 
-use super::default_names::require_migrated;
 use crate::catalog;
 use crate::claim::{Claim, Position};
 use crate::error::Error;
@@ -13,11 +12,8 @@ pub(crate) fn validate(claim: &Claim, replays: bool) -> sqlx::Result<()> {
     require_retention(claim)?;
     require_ties(claim)?;
     validate_values(claim)?;
-    // This follows the values, because a blank sender is empty too, and is the fault of one message.
-    if replays {
-        require_sender(claim)?;
-    }
-    require_migrated()
+    // This comes last, because a blank sender is empty too, and is the fault of one message.
+    if replays { require_sender(claim) } else { Ok(()) }
 }
 
 /// Rejects a claim whose values are invalid, or contradict each other.

@@ -6,6 +6,7 @@ use idempotent_runtime::{Disposition, Error, migrate, needs_repair};
 use sqlx::{Executor as _, Pool};
 
 use crate::Db;
+use crate::suite::harness::batches::deliver_batch;
 use crate::suite::harness::paths::Path;
 use crate::suite::harness::renamed_handlers::{KEYED, OLD, earlier_version};
 use crate::suite::harness::{Tx, World, claim, parents_url, record};
@@ -29,6 +30,9 @@ async fn assert_delivers_nothing(pool: &Pool<Db>) {
         assert_matches!(Error::find(&error), Some(Error::NotMigrated { .. }), "{error}");
         assert_eq!((Disposition::of(&error), needs_repair(&error)), (Disposition::Retry, false));
     }
+    // As for missing tables, a batch fails as a whole, so that no message is blamed.
+    let result = deliver_batch(pool, ["a", "b"].map(|key| Ok(claim(key))), async |tx, _| record(tx, "m").await).await;
+    assert_matches!(Error::find(&result.unwrap_err()), Some(Error::NotMigrated { .. }));
 }
 
 #[tokio::test]

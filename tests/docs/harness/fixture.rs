@@ -83,9 +83,7 @@ pub(crate) fn password(url: &str) -> String {
     Url::parse(url).unwrap().password().unwrap().to_owned()
 }
 
-/// Lets this process, which has default names, deliver to tables that another program has migrated.
-///
-/// Migrating those again would add this program's handlers to their records.
+/// Lets this process, which has default names, deliver to a database that it must not or cannot migrate.
 pub(crate) async fn allow_deliveries() {
     idempotent_runtime::migrate(&SqlitePool::connect("sqlite::memory:").await.unwrap()).await.unwrap();
 }

@@ -10,7 +10,7 @@ use servers::eventually;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::harness::fixture::{Fixture, recipe};
+use crate::harness::fixture::{Fixture, allow_deliveries, recipe};
 
 include_page!("http");
 
@@ -169,6 +169,7 @@ async fn a_payment_is_finished_without_its_client_even_during_a_shutdown() {
 
 #[tokio::test]
 async fn the_endpoint_answers_503_while_the_database_is_down() {
+    allow_deliveries().await;
     let options = sqlx::postgres::PgPoolOptions::new().acquire_timeout(std::time::Duration::from_millis(100));
     let nowhere = format!("postgres://app@127.0.0.1:{}/app", servers::free_port());
     let post = serve(options.connect_lazy(&nowhere).unwrap()).await;

@@ -4,16 +4,16 @@
 pub mod product {
     use sea_orm::entity::prelude::*;
 
+    #[sea_orm::model]
     #[derive(Clone, Debug, DeriveEntityModel)]
     #[sea_orm(table_name = "products")]
     pub struct Model {
         #[sea_orm(primary_key, auto_increment = false)]
         pub sku: String,
         pub stock: i64,
+        #[sea_orm(has_many)]
+        pub reservations: HasMany<super::reservation::Entity>,
     }
-
-    #[derive(Clone, Copy, Debug, DeriveRelation, EnumIter)]
-    pub enum Relation {}
 
     impl ActiveModelBehavior for ActiveModel {}
 }
@@ -21,6 +21,7 @@ pub mod product {
 pub mod reservation {
     use sea_orm::entity::prelude::*;
 
+    #[sea_orm::model]
     #[derive(Clone, Debug, DeriveEntityModel)]
     #[sea_orm(table_name = "reservations")]
     pub struct Model {
@@ -29,10 +30,9 @@ pub mod reservation {
         pub order_id: String,
         pub sku: String,
         pub quantity: i64,
+        #[sea_orm(belongs_to, from = "sku", to = "sku")]
+        pub product: BelongsTo<super::product::Entity>,
     }
-
-    #[derive(Clone, Copy, Debug, DeriveRelation, EnumIter)]
-    pub enum Relation {}
 
     impl ActiveModelBehavior for ActiveModel {}
 }

@@ -1,5 +1,7 @@
 //! Reserves stock for an order, reading and writing SeaORM entities in the handler's transaction.
 //!
+//! A handler must never use the `DatabaseConnection`, whose writes commit without the claim. It uses the [`adapter`].
+//!
 //! Run this twice. The second run is a duplicate and leaves the stock unchanged.
 //!
 //! ```text
@@ -15,7 +17,7 @@ use std::num::NonZeroU32;
 use anyhow::Context as _;
 use consumer_support::{load_timeout, with_database_timeout, with_timeout};
 use idempotent_runtime::{Disposition, Outcome, dead_letter, idempotent, needs_repair};
-use sea_orm::ActiveValue::{NotSet, Set};
+use sea_orm::ActiveValue::Set;
 use sea_orm::{ActiveModelTrait as _, ConnectionTrait as _, Database, DbErr, EntityTrait as _, QuerySelect as _};
 use sqlx::PgTransaction;
 use tracing_subscriber::filter::LevelFilter;
@@ -47,13 +49,12 @@ async fn reserve(tx: &mut PgTransaction<'_>, order: &Order) -> Result<i64, adapt
     product.stock = Set(remaining);
     product.update(&db).await?;
 
-    let reservation = reservation::ActiveModel {
-        id: NotSet,
-        order_id: Set(order.id.clone()),
-        sku: Set(order.sku.clone()),
-        quantity: Set(quantity),
-    };
-    reservation.insert(&db).await?;
+    reservation::ActiveModel::builder()
+        .set_order_id(&order.id)
+        .set_sku(&order.sku)
+        .set_quantity(quantity)
+        .insert(&db)
+        .await?;
     Ok(remaining)
 }
 

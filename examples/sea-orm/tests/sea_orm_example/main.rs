@@ -1,13 +1,14 @@
 //! Checks that SeaORM's reads and writes commit and roll back with the claim.
 
-#[path = "../src/adapter.rs"]
+#[path = "../../src/adapter.rs"]
 mod adapter;
-#[path = "../src/entities.rs"]
+#[path = "../../src/entities.rs"]
 mod entities;
+mod savepoints;
 
-use idempotent_runtime::{Disposition, Outcome, idempotent};
+use idempotent_runtime::{Disposition, Outcome, idempotent, testing};
 use sea_orm::ActiveValue::Set;
-use sea_orm::{ConnectionTrait as _, DbErr, EntityTrait as _, PaginatorTrait as _};
+use sea_orm::{ConnectionTrait as _, DatabaseConnection, DbErr, EntityTrait as _, PaginatorTrait as _};
 use servers::{Database, Proxy, Service, eventually};
 use sqlx::{PgPool, PgTransaction};
 
@@ -17,7 +18,7 @@ async fn set_up() -> (Database, PgPool) {
     let database = Database::postgres().await;
     let pool = PgPool::connect(database.url()).await.unwrap();
     idempotent_runtime::migrate(&pool).await.unwrap();
-    sqlx::raw_sql(include_str!("../src/schema.sql")).execute(&pool).await.unwrap();
+    sqlx::raw_sql(include_str!("../../src/schema.sql")).execute(&pool).await.unwrap();
     (database, pool)
 }
 
@@ -141,4 +142,29 @@ async fn a_stalled_order_times_out() {
     order.start();
     assert!(!order.wait().await.success());
     assert!(order.log().contains("timed out after 1s"));
+}
+
+/// Saves through the adapter, unless it is given a `DatabaseConnection`.
+#[idempotent(consumer = "tests.reserve_book", key = "{id}")]
+async fn reserve_book(
+    tx: &mut PgTransaction<'_>,
+    id: u64,
+    outside: Option<&DatabaseConnection>,
+) -> Result<(), adapter::Error> {
+    let reservation = reservation::ActiveModel::builder().set_order_id(id.to_string()).set_sku("book").set_quantity(1);
+    match outside {
+        Some(database) => reservation.insert(database).await?,
+        None => reservation.insert(&adapter::Connection::new(tx)).await?,
+    };
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_check_catches_a_handler_that_uses_the_database_connection() {
+    let (_database, pool) = set_up().await;
+    testing::check(&pool, async |id| reserve_book(&pool, id, None).await).await.unwrap();
+
+    let database = DatabaseConnection::from(pool.clone());
+    let error = testing::check(&pool, async |id| reserve_book(&pool, id, Some(&database)).await).await.unwrap_err();
+    assert!(matches!(&error, sqlx::Error::InvalidArgument(problem) if problem.contains("reservations")), "{error}");
 }

@@ -213,7 +213,7 @@ pub(crate) fn position_query(consumer: &str, sender: &str, entity: &str) -> Stri
     format!("SELECT number FROM ({query}) AS found WHERE consumer = '{consumer}' AND sender = '{sender}'")
 }
 
-/// Adds the page's parameter, which selects the schema `tenant_a`.
+/// Adds the page's parameter, whose path begins with the schema `tenant_a`.
 pub(crate) fn url_with_path(url: &str) -> String {
     let page = page("runbook");
     let mut spans = code_spans(section(&page, "Working with the tables"));

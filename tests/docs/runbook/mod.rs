@@ -2,6 +2,7 @@
 //!
 //! `crate::model` tests "Repair messages" as a whole.
 
+mod commands;
 mod convert;
 mod erase;
 mod hidden_tables;
@@ -11,6 +12,7 @@ mod lowered_position;
 mod other_rows;
 mod projection;
 mod racing;
+mod renamed;
 mod renamed_charges;
 mod rerun;
 mod rerun_joined;

@@ -1,4 +1,4 @@
-//! The repair of a renamed handler that passes its key to a payment provider.
+//! The repair of a handler whose payment provider does not know its key, after a rename or because it has forgotten it.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -40,6 +40,12 @@ impl Shop {
     async fn effects(&self, order: i64) -> (usize, i64) {
         let charges = self.charges.borrow().values().filter(|charged| **charged == order).count();
         (charges, self.db.count(&format!("payments WHERE account = {order}")).await)
+    }
+
+    /// The provider keeps the charges, but takes a request with one of their keys for a new one.
+    fn forget_keys(&self) {
+        let charges = self.charges.take().into_iter().map(|(key, order)| (format!("forgotten {key}"), order));
+        self.charges.replace(charges.collect());
     }
 
     async fn settle(&self, order: i64) {
@@ -85,5 +91,19 @@ async fn the_providers_records_show_the_charges_that_the_query_misses() {
     for order in orders {
         try_join_all((0..8).map(|_| shop.send(NEW, order, Succeeds))).await.unwrap();
         assert_eq!(shop.effects(order).await, (1, 1), "order {order}");
+    }
+}
+
+#[tokio::test]
+async fn a_dead_letter_whose_key_the_provider_has_forgotten_is_charged_again_unless_it_is_settled() {
+    let shop = Shop { db: Fixture::new().await, charges: RefCell::default() };
+    for (order, is_settled, charges) in [(1, false, 2), (2, true, 1)] {
+        shop.send(NEW, order, AfterCharge::Fails).await.unwrap_err();
+        shop.forget_keys();
+        if is_settled {
+            shop.settle(order).await;
+        }
+        shop.send(NEW, order, AfterCharge::Succeeds).await.unwrap();
+        assert_eq!(shop.effects(order).await, (charges, 1));
     }
 }

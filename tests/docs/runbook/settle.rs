@@ -1,5 +1,7 @@
 //! The settled messages that the model does not have.
 
+use std::time::{Duration, SystemTime};
+
 use idempotent_runtime::{Claim, Error, Outcome, deliver, position_of};
 use sqlx::{Executor as _, PgTransaction};
 
@@ -47,4 +49,20 @@ async fn a_message_below_a_wrong_first_number_needs_only_its_effect() {
         pay(&db, entry(number, 1)).await.unwrap();
     }
     assert_eq!(db.count("payments").await, 3);
+}
+
+/// No body runs under either key, so only the result shows the wrong one.
+#[tokio::test]
+async fn an_expired_message_is_acknowledged_only_after_a_claim_with_its_own_key() {
+    let db = Fixture::new().await;
+    let claim = |key: &str| Claim::new("settled.expired", key).unwrap().retention(Duration::from_hours(1));
+    let redeliver = async || pay(&db, claim("evt_5").occurred_at(SystemTime::now() - Duration::from_hours(2))).await;
+
+    assert_eq!(store_claim(&db.app, claim("evt5")).await.unwrap(), Outcome::Processed(()));
+    let error = redeliver().await.unwrap_err();
+    std::assert_matches!(Error::find(&error), Some(Error::Expired { .. }));
+
+    assert_eq!(store_claim(&db.app, claim("evt_5")).await.unwrap(), Outcome::Processed(()));
+    assert_eq!(redeliver().await.unwrap(), Outcome::Duplicate);
+    assert_eq!(db.count("payments").await, 0);
 }

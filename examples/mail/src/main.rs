@@ -49,6 +49,7 @@
 //! The list doubles each backslash, and shows bytes outside ASCII in octal. `convert_from(body, 'UTF8')` gives one
 //! letter's body as you have to post it.
 
+use std::io::Write as _;
 use std::num::NonZeroU64;
 use std::time::Duration;
 use std::{env, io};
@@ -62,15 +63,18 @@ use idempotent_runtime::{Disposition, dead_letter, idempotent, is_transient, nee
 use lettre::{Address, AsyncSmtpTransport, AsyncTransport as _, Message, Tokio1Executor};
 use serde::{Deserialize, Serialize};
 use sqlx::{PgPool, PgTransaction};
-use tokio::signal;
 use tokio::time::{sleep, timeout};
-use tokio_util::task::TaskTracker;
+use tokio::{net::TcpListener, signal};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tracing_subscriber::{filter::Targets, prelude::*};
 
 const DATABASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A slow relay may already have the mail, so giving up sends it again. RFC 5321, section 4.5.3.2.6, advises this limit.
 const DEFAULT_SMTP_TIMEOUT: Duration = Duration::from_mins(10);
 /// How long a shutdown waits for the relay, for the same reason. Kubernetes sends `SIGKILL` after 30 seconds by default.
 const GRACE_PERIOD: Duration = Duration::from_secs(25);
+/// How long a shutdown waits for the last answers to be sent. Without a limit, a half-sent request would block it.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 const CONCURRENT_MAILS: usize = 8;
 
 /// These statements run as one transaction. Without the lock, they can fail when two instances start at once.
@@ -84,6 +88,11 @@ const TABLES: &str = "
         received_at  timestamptz NOT NULL DEFAULT now(),
         needs_repair boolean NOT NULL
     )";
+
+/// Like `eprintln!`, but does not panic if the terminal has closed, which is the usual cause of `SIGHUP`.
+macro_rules! log {
+    ($($argument:tt)*) => {{ _ = writeln!(io::stderr(), $($argument)*); }};
+}
 
 #[derive(Deserialize)]
 struct Paid {
@@ -148,25 +157,51 @@ impl TaskHandler for SendReceipt {
 #[derive(Clone)]
 struct App {
     pool: PgPool,
-    /// The tasks that are storing a letter that needs a repair. They outlast their request, and the process waits for them.
-    repairs: TaskTracker,
+    /// The tasks that process an event or store its letter. A shutdown closes the tracker, and waits for them.
+    deliveries: TaskTracker,
+}
+
+/// Serves the webhook until `shutdown`, and then waits for the deliveries that have begun.
+async fn serve(listener: TcpListener, pool: PgPool, shutdown: CancellationToken) {
+    let deliveries = TaskTracker::new();
+    let router =
+        Router::new().route("/webhook", post(webhook)).with_state(App { pool, deliveries: deliveries.clone() });
+    let stop = {
+        let deliveries = deliveries.clone();
+        async move {
+            shutdown.cancelled().await;
+            deliveries.close();
+        }
+    };
+    let server = tokio::spawn(axum::serve(listener, router).with_graceful_shutdown(stop).into_future());
+    // This returns only after `close`. axum itself does not wait for a delivery whose client has hung up.
+    deliveries.wait().await;
+    _ = timeout(ANSWER_TIMEOUT, server).await;
 }
 
 /// Answers 200 once the event is processed or stored as a dead letter.
 ///
+/// axum drops this future if the client hangs up, so the delivery runs in a task of its own. If it were cancelled after the
+/// handler had committed early, no letter would be stored, and the provider's resend would be a duplicate.
+///
 /// Check that your provider redelivers after any other status. If it does not, start from `examples/webhook`.
 async fn webhook(State(app): State<App>, body: Bytes) -> Result<&'static str, StatusCode> {
-    let Ok(result) = timeout(DATABASE_TIMEOUT, process_or_dead_letter(&app, body)).await else {
-        eprintln!("the database timed out");
+    // Tracking comes before the check, so that a shutdown either waits for this delivery or refuses it.
+    let delivery = app.deliveries.track_future(timeout(DATABASE_TIMEOUT, process_or_dead_letter(app.clone(), body)));
+    if app.deliveries.is_closed() {
+        return Err(StatusCode::SERVICE_UNAVAILABLE);
+    }
+    let Ok(result) = tokio::spawn(delivery).await.expect("the delivery panicked") else {
+        log!("the database timed out");
         return Err(StatusCode::SERVICE_UNAVAILABLE);
     };
     result.map_err(|error| {
-        eprintln!("the event failed: {error}");
+        log!("the event failed: {error}");
         if is_transient(&error) { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::INTERNAL_SERVER_ERROR }
     })
 }
 
-async fn process_or_dead_letter(app: &App, body: Bytes) -> sqlx::Result<&'static str> {
+async fn process_or_dead_letter(app: App, body: Bytes) -> sqlx::Result<&'static str> {
     let result = match Json::from_bytes(&body) {
         Ok(Json(event)) => record_payment(&app.pool, &event).await,
         Err(error) => Err(dead_letter(error)),
@@ -174,12 +209,13 @@ async fn process_or_dead_letter(app: &App, body: Bytes) -> sqlx::Result<&'static
     match result {
         Ok(outcome) => Ok(outcome.as_str()),
         Err(error) if needs_repair(&error) => {
-            eprintln!("needs a repair: {:?}", error.to_string());
-            app.repairs.spawn(store_for_repair(app.pool.clone(), body, error)).await.map_err(io::Error::from)?;
+            log!("needs a repair: {:?}", error.to_string());
+            // This task outlasts the delivery's timeout.
+            app.deliveries.spawn(store_for_repair(app.pool.clone(), body, error)).await.map_err(io::Error::from)?;
             Ok("dead letter")
         }
         Err(error) if Disposition::of(&error) == Disposition::DeadLetter => {
-            eprintln!("dead letter: {:?}", error.to_string());
+            log!("dead letter: {:?}", error.to_string());
             store_letter(&app.pool, &body, &error).await?;
             Ok("dead letter")
         }
@@ -192,8 +228,8 @@ async fn store_for_repair(pool: PgPool, body: Bytes, error: sqlx::Error) {
     loop {
         match timeout(DATABASE_TIMEOUT, store_letter(&pool, &body, &error)).await {
             Ok(Ok(())) => return,
-            Ok(Err(failure)) => eprintln!("cannot store a letter that needs a repair yet: {failure}"),
-            Err(_) => eprintln!("cannot store a letter that needs a repair yet: the database timed out"),
+            Ok(Err(failure)) => log!("cannot store a letter that needs a repair yet: {failure}"),
+            Err(_) => log!("cannot store a letter that needs a repair yet: the database timed out"),
         }
         sleep(Duration::from_secs(1)).await;
     }
@@ -210,32 +246,52 @@ async fn store_letter(pool: &PgPool, body: &[u8], error: &sqlx::Error) -> sqlx::
     Ok(())
 }
 
-/// Returns a future that completes on `SIGTERM` or Ctrl-C.
-fn stop_signal() -> io::Result<impl Future<Output = ()>> {
-    let (mut terminate, mut interrupt) = cfg_select! {
+/// Returns a token that is cancelled on `SIGTERM`, Ctrl-C or `SIGHUP`.
+fn shutdown_on_signal() -> io::Result<CancellationToken> {
+    let (mut terminate, mut interrupt, mut hangup) = cfg_select! {
         unix => (
             signal::unix::signal(signal::unix::SignalKind::terminate())?,
             signal::unix::signal(signal::unix::SignalKind::interrupt())?,
+            sighup_is_fatal().then(|| signal::unix::signal(signal::unix::SignalKind::hangup())).transpose()?,
         ),
-        windows => (signal::windows::ctrl_shutdown()?, signal::windows::ctrl_c()?),
+        windows => (signal::windows::ctrl_shutdown()?, signal::windows::ctrl_c()?, None::<signal::windows::CtrlClose>),
     };
-    Ok(async move {
+    let shutdown = CancellationToken::new();
+    let trigger = shutdown.clone();
+    tokio::spawn(async move {
         tokio::select! {
-            _ = terminate.recv() => eprintln!("shutdown requested"),
-            _ = interrupt.recv() => eprintln!("shutdown requested"),
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+            Some(()) = async { hangup.as_mut()?.recv().await } => {}
         }
-    })
+        log!("shutdown requested");
+        trigger.cancel();
+    });
+    Ok(shutdown)
+}
+
+/// `nohup` makes a process ignore `SIGHUP`, and listening for the signal would undo that.
+///
+/// Linux lists the ignored signals as a mask, whose lowest bit is `SIGHUP`. On other systems, this returns `false`.
+#[cfg(unix)]
+fn sighup_is_fatal() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    ignored.is_some_and(|mask| u64::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & 1 == 0))
 }
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    tracing_subscriber::fmt::init();
+    // The subscriber of `fmt::init` would panic if the terminal has closed.
+    let filter: Targets = env::var("RUST_LOG").as_deref().unwrap_or("info").parse().context("invalid RUST_LOG")?;
+    tracing_subscriber::registry().with(tracing_subscriber::fmt::layer()).with(filter).init();
     let mailer = Mailer::from_env()?;
     let pool = PgPool::connect(&env::var("DATABASE_URL").context("set DATABASE_URL")?).await?;
     sqlx::raw_sql(TABLES).execute(&pool).await?;
     idempotent_runtime::migrate(&pool).await?;
     tokio::spawn(idempotent_runtime::purge_every(pool.clone(), Duration::from_hours(1)));
 
+    let shutdown = shutdown_on_signal()?;
     let worker = WorkerOptions::default()
         .pg_pool(pool.clone())
         .add_extension(mailer)
@@ -244,23 +300,21 @@ async fn main() -> anyhow::Result<()> {
         .local_queue(LocalQueueConfig::default().with_size(CONCURRENT_MAILS)) // drains a backlog without pausing
         .heartbeat_interval(Duration::from_secs(30)) // enables recovery of a killed worker's jobs
         .on(JobRecovery, |_| async { JobRecoveryResult::FailWithBackoff }) // counts a crash as an attempt
-        .listen_os_shutdown_signals(false) // would also stop at SIGPIPE, which a client causes by hanging up
-        .shutdown_signal(stop_signal()?)
+        .listen_os_shutdown_signals(false) // would override `nohup`, and stop at the SIGPIPE of a client that hangs up
+        .shutdown_signal(shutdown.clone().cancelled_owned())
         .shutdown_grace_period(GRACE_PERIOD)
         .init() // creates the queue's schema
         .await?;
 
     let address = env::var("LISTEN").unwrap_or_else(|_| "127.0.0.1:3000".to_owned());
-    let listener = tokio::net::TcpListener::bind(&address).await?;
+    let listener = TcpListener::bind(&address).await?;
     println!("listening on {address}");
-    let repairs = TaskTracker::new();
-    let router = Router::new().route("/webhook", post(webhook)).with_state(App { pool, repairs: repairs.clone() });
-    // The worker returns on SIGTERM or Ctrl-C, and can fail if it loses the database, so run this under a supervisor.
-    let result = tokio::select! {
-        result = worker.run() => result.map_err(anyhow::Error::from),
-        result = axum::serve(listener, router) => result.map_err(anyhow::Error::from),
+    let work = async {
+        // The worker returns after a shutdown, and can fail if it loses the database, so run this under a supervisor.
+        let result = worker.run().await;
+        shutdown.cancel();
+        result
     };
-    repairs.close();
-    repairs.wait().await;
-    result
+    let (result, ()) = tokio::join!(work, serve(listener, pool, shutdown.clone()));
+    Ok(result?)
 }

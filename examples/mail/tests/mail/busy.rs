@@ -8,7 +8,7 @@ use std::time::Duration;
 use servers::{Database, eventually, receive_mail};
 use sqlx::{Executor as _, PgPool};
 
-use crate::{post, program, start, wait_until};
+use crate::{LAUNCH, post, program, program_launched_by, start, wait_until};
 
 const CONCURRENT_MAILS: usize = 8;
 const PAYMENTS: i64 = 20;
@@ -75,6 +75,11 @@ async fn sigint_waits_for_the_mails_that_the_relay_has() {
     check_shutdown_resends_nothing("INT").await;
 }
 
+#[tokio::test]
+async fn sighup_waits_for_the_mails_that_the_relay_has() {
+    check_shutdown_resends_nothing("HUP").await;
+}
+
 async fn check_shutdown_resends_nothing(signal: &str) {
     let relay = TcpListener::bind("127.0.0.1:0").unwrap();
     let (mut service, address, pool) = start(&relay).await;
@@ -93,13 +98,25 @@ async fn check_shutdown_resends_nothing(signal: &str) {
 /// A write to a client that has hung up raises this signal.
 #[tokio::test]
 async fn sigpipe_stops_nothing() {
+    check_signal_stops_nothing("PIPE", LAUNCH).await;
+}
+
+#[tokio::test]
+async fn sighup_stops_nothing_under_nohup() {
+    check_signal_stops_nothing("HUP", r#"exec nohup "$0""#).await;
+}
+
+async fn check_signal_stops_nothing(signal: &str, script: &str) {
     let relay = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (mut service, address, pool) = start(&relay).await;
+    let database = Database::postgres().await;
+    let pool = PgPool::connect(database.url()).await.unwrap();
+    let (mut service, address) = program_launched_by(script, &relay, &database);
+    service.start_until("listening").await;
     let receipts = Receipts::collect(relay, Duration::ZERO);
     assert_eq!(post(&address, "evt_0", 0).await, 200);
     wait_until(&pool, IS_DRAINED).await;
 
-    service.signal("PIPE").await;
+    service.signal(signal).await;
     pay(&address).await;
     receipts.assert_one_for_each_payment(&pool).await;
     service.terminate().await;

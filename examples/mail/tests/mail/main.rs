@@ -2,6 +2,8 @@
 
 mod busy;
 mod letters;
+mod provider;
+mod shutdown;
 
 use std::io::Write as _;
 use std::net::TcpListener;
@@ -15,6 +17,9 @@ use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 const GUIDE: &str = include_str!("../../../../idempotent-runtime/src/guide/services.md");
 
 const PROGRAM: &str = include_str!("../../src/main.rs");
+
+/// Starts the program, which is `$0`, with the default action for `SIGHUP`, even if the tests run under `nohup`.
+const LAUNCH: &str = r#"exec env --default-signal=HUP "$0""#;
 
 fn block<'a>(text: &'a str, language: &str) -> &'a str {
     text.split("```").find_map(|block| block.strip_prefix(language)).unwrap().trim_start()
@@ -40,8 +45,16 @@ fn the_guide_shows_this_programs_handler() {
 
 /// Returns the program, which has not started yet, and its address.
 fn program(relay: &TcpListener, database: &Database) -> (Service, String) {
+    program_launched_by(LAUNCH, relay, database)
+}
+
+/// Like [`program`], but with another script in place of [`LAUNCH`].
+fn program_launched_by(script: &str, relay: &TcpListener, database: &Database) -> (Service, String) {
     let address = format!("127.0.0.1:{}", free_port());
-    let service = Service::new(env!("CARGO_BIN_EXE_mail"))
+    let service = Service::new("bash")
+        .arg("-c")
+        .arg(script)
+        .arg(env!("CARGO_BIN_EXE_mail"))
         .env("DATABASE_URL", database.url())
         .env("LISTEN", &address)
         .env("SMTP_PORT", relay.local_addr().unwrap().port().to_string());
@@ -56,11 +69,14 @@ async fn start(relay: &TcpListener) -> (Service, String, PgPool) {
     (service, address, PgPool::connect(database.url()).await.unwrap())
 }
 
+fn event(id: &str, cents: i64) -> String {
+    format!(r#"{{"id": "{id}", "email": "ada@example.com", "cents": {cents}}}"#)
+}
+
 async fn post(address: &str, id: &str, cents: i64) -> reqwest::StatusCode {
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
     let request = client.post(format!("http://{address}/webhook")).header("content-type", "application/json");
-    let body = format!(r#"{{"id": "{id}", "email": "ada@example.com", "cents": {cents}}}"#);
-    request.body(body).send().await.unwrap().status()
+    request.body(event(id, cents)).send().await.unwrap().status()
 }
 
 async fn enqueue(pool: &PgPool, mails: i32, max_attempts: i16) {

@@ -3,4 +3,6 @@
 mod deliveries;
 mod jobs;
 mod process;
+mod provider;
 pub(crate) mod shop;
+mod shutdown;

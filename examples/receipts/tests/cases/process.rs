@@ -2,7 +2,7 @@
 
 use servers::eventually;
 
-use super::shop::{Relay, Shop, Webhook, event, instance};
+use super::shop::{LAUNCH, Relay, Shop, Webhook, event, instance};
 
 #[tokio::test]
 async fn an_invalid_setting_is_named_in_the_error() {
@@ -21,7 +21,7 @@ async fn sigterm_ends_the_process_once_the_relay_has_confirmed_its_mail() {
     shop.relay.wait_for_mails(1).await;
     shop.service.signal("TERM").await;
     shop.service.wait_for("shutdown requested", 1).await;
-    assert_eq!(shop.webhook.post(event(2)).await, None);
+    shop.webhook.wait_until_closed().await;
 
     shop.relay.set(Relay::Accepts);
     assert!(shop.service.wait().await.success());
@@ -40,14 +40,14 @@ async fn sigterm_ends_the_process_and_keeps_the_job_if_the_relay_hangs() {
 }
 
 #[tokio::test]
-async fn sigterm_and_sigint_under_a_backlog_resend_nothing_and_leave_no_job_leased() {
+async fn a_signal_under_a_backlog_resends_nothing_and_leaves_no_job_leased() {
     const SHUTDOWNS: usize = 40;
     const BACKLOG: i64 = 100;
     let mut shop = Shop::start(Relay::Accepts).await;
     shop.service.terminate().await;
 
     let mut amounts = Vec::new();
-    for signal in ["TERM", "INT"].into_iter().cycle().take(SHUTDOWNS) {
+    for signal in ["TERM", "INT", "HUP"].into_iter().cycle().take(SHUTDOWNS) {
         for _ in shop.count("receipts").await..BACKLOG {
             let cents = amounts.last().unwrap_or(&0) + 1;
             shop.execute(&format!("INSERT INTO receipts (email, cents) VALUES ('ada@example.com', {cents})")).await;
@@ -65,6 +65,17 @@ async fn sigterm_and_sigint_under_a_backlog_resend_nothing_and_leave_no_job_leas
     shop.assert_done(&[], &amounts).await;
 }
 
+#[tokio::test]
+async fn sighup_stops_nothing_under_nohup() {
+    let mut shop = Shop::launched_by(r#"exec nohup "$0""#, Relay::Accepts).await;
+    shop.service.start_until("listening").await;
+    shop.service.signal("HUP").await;
+    shop.webhook.pay(1).await;
+    shop.assert_done(&[1], &[1]).await;
+    assert_eq!(shop.service.count("shutdown requested"), 0);
+    shop.service.terminate().await;
+}
+
 /// Delivers a payment as a provider does: again while the service is busy with another delivery of it.
 async fn deliver(webhook: &Webhook, cents: i64) {
     eventually("the payment is acknowledged", async || match webhook.post(event(cents)).await {
@@ -78,7 +89,7 @@ async fn deliver(webhook: &Webhook, cents: i64) {
 #[tokio::test]
 async fn two_instances_start_together_and_send_each_mail_once() {
     let mut shop = Shop::new(Relay::Stalls).await;
-    let (mut second, second_webhook) = instance(&shop.database, &shop.relay);
+    let (mut second, second_webhook) = instance(LAUNCH, &shop.database, &shop.relay);
     shop.service.start();
     second.start_until("listening").await;
     shop.service.wait_for("listening", 1).await;

@@ -1,6 +1,6 @@
 //! The program with its database, its provider and its relay.
 
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
 
@@ -8,6 +8,9 @@ use servers::{Database, Service, eventually, free_port, receive_mail};
 use sqlx::{AssertSqlSafe, Executor as _, Row as _};
 
 use crate::{PROGRAM, Pool, new_database};
+
+/// Starts the program, which is `$0`, with the default action for `SIGHUP`, even if the tests run under `nohup`.
+pub(crate) const LAUNCH: &str = r#"exec env --default-signal=HUP "$0""#;
 
 /// Returns a statement from the program's first comment, by its first word.
 pub(crate) fn documented(verb: &str) -> String {
@@ -38,9 +41,14 @@ pub(crate) struct Shop {
 impl Shop {
     /// Prepares the program without starting it.
     pub(crate) async fn new(relay: Relay) -> Self {
+        Self::launched_by(LAUNCH, relay).await
+    }
+
+    /// Like [`new`](Self::new), but with another script in place of [`LAUNCH`].
+    pub(crate) async fn launched_by(script: &str, relay: Relay) -> Self {
         let database = new_database().await;
         let relay = RelayHandle::start(relay);
-        let (service, webhook) = instance(&database, &relay);
+        let (service, webhook) = instance(script, &database, &relay);
         Self { service, webhook, relay, pool: Pool::connect(database.url()).await.unwrap(), database }
     }
 
@@ -84,22 +92,26 @@ impl Shop {
 }
 
 /// Returns an instance of the program, which has not started yet.
-pub(crate) fn instance(database: &Database, relay: &RelayHandle) -> (Service, Webhook) {
+pub(crate) fn instance(script: &str, database: &Database, relay: &RelayHandle) -> (Service, Webhook) {
     let address = format!("127.0.0.1:{}", free_port());
-    let service = Service::new(PROGRAM)
+    let service = Service::new("bash")
+        .arg("-c")
+        .arg(script)
+        .arg(PROGRAM)
         .env("DATABASE_URL", database.url())
         .env("LISTEN", &address)
         .env("SMTP_PORT", relay.port.to_string());
-    (service, Webhook { url: format!("http://{address}/webhook") })
+    (service, Webhook { address })
 }
 
 pub(crate) struct Webhook {
-    url: String,
+    pub(crate) address: String,
 }
 
 impl Webhook {
     async fn send(&self, body: &[u8]) -> reqwest::Result<reqwest::Response> {
-        reqwest::Client::builder().no_proxy().build().unwrap().post(&self.url).body(body.to_vec()).send().await
+        let url = format!("http://{}/webhook", self.address);
+        reqwest::Client::builder().no_proxy().build().unwrap().post(url).body(body.to_vec()).send().await
     }
 
     /// Returns the text of an answer that must have the status 200.
@@ -112,6 +124,10 @@ impl Webhook {
     /// Returns the status, or `None` if the program did not answer.
     pub(crate) async fn post(&self, body: impl AsRef<[u8]>) -> Option<u16> {
         Some(self.send(body.as_ref()).await.ok()?.status().as_u16())
+    }
+
+    pub(crate) async fn wait_until_closed(&self) {
+        eventually("the port is closed", async || TcpStream::connect(&self.address).is_err()).await;
     }
 
     pub(crate) async fn pay(&self, cents: i64) {

@@ -3,7 +3,8 @@
 //! The records cannot tell a second handler from one that was moved, so the user says which it is with `consumer`.
 //! Only a module's first start with the name is refused, so that no restart stops a deployed program.
 
-use super::records::{Record, is_superseded};
+use super::places::is_superseded;
+use super::records::Record;
 use super::refusal::in_schema;
 use crate::catalog::{Registration, collision};
 use crate::store::schema::tables::not_migrated;

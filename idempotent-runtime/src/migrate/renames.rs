@@ -4,7 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use super::records::{Record, is_superseded};
+use super::places::is_superseded;
+use super::records::Record;
 use super::refusal::{forget_a_draft, in_schema};
 use super::removed_names::is_removed;
 use crate::catalog::Registration;

@@ -7,6 +7,7 @@ mod edits;
 mod moves;
 mod procedures;
 mod purge_jobs;
+mod release;
 mod renames;
 mod retentions;
 #[expect(dead_code, reason = "only the releases run handlers")]
@@ -15,50 +16,11 @@ mod shared_names;
 mod site;
 mod starts;
 
-use std::fs;
-use std::path::PathBuf;
-use std::process::Command;
-
-use tempfile::TempDir;
-
+use self::release::{Crate, LIBRARY, MIGRATE, Release, SHOP};
 use self::service::Event;
 use self::site::Site;
 use super::days_ago;
-use crate::harness::compiler::rustc;
 use crate::harness::fixture::code_spans;
-
-const MAIN: &str = r#"
-#[path = SERVICE]
-mod service;
-
-use idempotent_runtime::*;
-use service::{Db, Event};
-use sqlx::{Pool, Transaction};
-
-async fn serve<DB: Db>(pool: &Pool<DB>, events: Vec<Event>) -> sqlx::Result<()> {
-    STARTUP
-    for event in &events {
-        CALLS
-    }
-    Ok(())
-}
-
-/// A dead letter is not retried, and any other error ends the program.
-fn settle<T>(result: sqlx::Result<T>) {
-    if let Err(error) = result {
-        assert_eq!(Disposition::of(&error), Disposition::DeadLetter, "{error:?}");
-    }
-}
-
-#[tokio::main]
-async fn main() -> sqlx::Result<()> {
-    tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).init();
-    let arguments: Vec<_> = std::env::args().collect();
-    service::with_pool!(&arguments[1], serve(serde_json::from_str(&arguments[2]).unwrap()))
-}
-"#;
-
-const MIGRATE: &str = "DB::migrate(pool).await?;";
 
 /// An item of a release, and the statements that give it an `event`.
 #[derive(Clone)]
@@ -105,58 +67,6 @@ impl Handler {
 
 fn removed(name: &str) -> Handler {
     Handler { source: format!("removed!({name:?});"), call: String::new() }
-}
-
-/// The crate that has a release's handlers.
-#[derive(Clone, Copy)]
-struct Crate {
-    package: &'static str,
-    name: &'static str,
-    is_binary: bool,
-}
-
-/// The `src/main.rs` of the package `shop`.
-const SHOP: Crate = Crate { package: "shop", name: "shop", is_binary: true };
-
-/// Its `src/lib.rs`, in a program that links none of the handlers of `src/main.rs`.
-const LIBRARY: Crate = Crate { is_binary: false, ..SHOP };
-
-/// A compiled program.
-struct Release {
-    executable: PathBuf,
-    directory: TempDir,
-}
-
-impl Release {
-    fn new(handlers: &[Handler]) -> Self {
-        Self::of(SHOP, handlers)
-    }
-
-    fn of(origin: Crate, handlers: &[Handler]) -> Self {
-        Self::starting_with(MIGRATE, origin, handlers)
-    }
-
-    /// Builds a release that runs the statements of `startup` before its first event.
-    fn starting_with(startup: &str, origin: Crate, handlers: &[Handler]) -> Self {
-        let (release, mut rustc) = Self::prepare(startup, origin, handlers);
-        crate::readme::run(release.directory.path(), &mut rustc);
-        release
-    }
-
-    /// Writes the source, and returns the command that builds it.
-    fn prepare(startup: &str, Crate { package, name, is_binary }: Crate, handlers: &[Handler]) -> (Self, Command) {
-        let service = concat!(env!("CARGO_MANIFEST_DIR"), "/changing/releases/service.rs");
-        let calls: String = handlers.iter().map(|handler| handler.call.as_str()).collect();
-        let items: String = handlers.iter().map(|handler| handler.source.as_str()).collect();
-        let main = MAIN.replace("STARTUP", startup).replace("CALLS", &calls);
-        let source = main.replace("SERVICE", &format!("{service:?}")) + &items;
-
-        let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-        fs::write(directory.path().join("main.rs"), source).unwrap();
-        let mut rustc = rustc(package, name, |_| true);
-        rustc.arg("main.rs").envs(is_binary.then_some(("CARGO_BIN_NAME", name))).current_dir(&directory);
-        (Self { executable: directory.path().join(name), directory }, rustc)
-    }
 }
 
 /// On a slow machine, sqlx also warns of a start that has waited a second for its turn.

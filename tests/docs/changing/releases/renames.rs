@@ -2,6 +2,7 @@
 
 use idempotent_runtime::Claim;
 
+use super::release::Build;
 use super::{Crate, Handler, LIBRARY, MIGRATE, Release, SHOP, Site, advised, doing, events};
 use crate::readme::run;
 
@@ -51,13 +52,13 @@ async fn a_copy_in_a_new_package_is_refused_although_it_links_the_original() {
     const BILLING: Crate = Crate { package: "billing", name: "billing", ..SHOP };
     const OWN_NAME: &str = r#"consumer = "billing.bill""#;
     let deployed = Release::of(LIBRARY, &[doing("bill", "bill", "")]);
-    let (library, mut rustc) = Release::prepare("", LIBRARY, &[doing("bill", "bill", "")]);
-    run(library.directory.path(), rustc.arg("--crate-type=rlib"));
+    let mut library = Build::new("", LIBRARY, &[doing("bill", "bill", "")]);
+    run(library.directory.path(), library.rustc.arg("--crate-type=rlib"));
     let linking_the_original = |copy: Handler| {
         let import = Handler { source: "use shop as _;".to_owned(), call: String::new() };
-        let (release, mut rustc) = Release::prepare(MIGRATE, BILLING, &[import, copy]);
-        run(release.directory.path(), rustc.args(["--extern", "shop", "-L"]).arg(library.directory.path()));
-        release
+        let mut build = Build::new(MIGRATE, BILLING, &[import, copy]);
+        build.rustc.args(["--extern", "shop", "-L"]).arg(library.directory.path());
+        build.finish().unwrap()
     };
     let copied = linking_the_original(doing("bill", "bill", ""));
     let taking_its_name = Release::of(BILLING, &[doing("bill", "bill", OLD_NAME)]);
@@ -78,9 +79,9 @@ async fn a_copy_in_a_new_package_is_refused_although_it_links_the_original() {
 #[tokio::test]
 async fn a_build_without_cargo_compiles_once_it_states_the_name() {
     let build = |options: &str| {
-        let (release, mut rustc) = Release::prepare(MIGRATE, LIBRARY, &[doing("bill", "bill", options)]);
-        let output = rustc.env_remove("CARGO_PKG_NAME").output().unwrap();
-        if output.status.success() { Ok(release) } else { Err(String::from_utf8(output.stderr).unwrap()) }
+        let mut build = Build::new(MIGRATE, LIBRARY, &[doing("bill", "bill", options)]);
+        build.rustc.env_remove("CARGO_PKG_NAME");
+        build.finish()
     };
     let error = build("").err().unwrap();
     assert!(error.contains("`CARGO_PKG_NAME`") && error.contains("1 previous error"), "{error}");

@@ -102,7 +102,7 @@ impl Site {
 
     /// Runs a release until it has delivered the events. Returns its log, or the error with which it failed.
     pub(super) async fn try_run(&self, release: &Release, events: &[Event]) -> Result<String, String> {
-        let mut command = Command::new(&release.executable);
+        let mut command = Command::new(release.executable());
         command.envs(self.schema.map(|schema| ("SCHEMA", schema)));
         let output = command.arg(&self.url).arg(serde_json::to_string(events).unwrap()).output().await.unwrap();
         let [log, error] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());

@@ -166,25 +166,6 @@ async fn a_start_succeeds_whenever_another_instance_creates_both_sets_of_tables(
     }
 }
 
-async fn check_with_locked_table<DB: Engine>(lock: &str) {
-    let db = TestDb::<DB>::load("format4").await;
-    let other_session = db.instance().await;
-    DB::rows(&other_session, lock).await;
-    log::start();
-    migrate(&db.pool).await.unwrap();
-    assert!(log::has_line(&["WARN", "cannot read the handlers' names"]), "{}", log::text());
-}
-
-#[tokio::test]
-async fn a_locked_table_only_warns_on_postgres() {
-    check_with_locked_table::<Postgres>("BEGIN; LOCK TABLE processed_messages_positions").await;
-}
-
-#[tokio::test]
-async fn a_locked_table_only_warns_on_mariadb() {
-    check_with_locked_table::<MySql>("LOCK TABLES processed_messages_positions WRITE").await;
-}
-
 /// The library has no class for this error, so only the connection shows that it is no outage.
 #[tokio::test]
 async fn a_missing_right_only_warns_on_mariadb() {

@@ -23,6 +23,11 @@ impl Record {
     pub(super) fn crate_id(&self) -> Option<&str> {
         self.definition.as_ref().map(|definition| definition.crate_id.as_str())
     }
+
+    /// Returns the package that the name is from, if it is a default name.
+    pub(super) fn package(&self) -> Option<&str> {
+        self.name.split_once('.').map(|(package, _)| package)
+    }
 }
 
 /// Returns whether another of the records says more exactly which crate has the name of `old`, or which module of its crate.

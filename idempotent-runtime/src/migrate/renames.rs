@@ -4,32 +4,45 @@
 
 use std::collections::BTreeSet;
 
+use super::lost_names::{LostName, find_lost_names};
 use super::places::is_superseded;
 use super::records::Record;
-use super::refusal::{forget_a_draft, in_schema};
+use super::refusal::{ask, removal};
 use super::removed_names::is_removed;
 use crate::catalog::Registration;
+use crate::handler::Handler;
 use crate::store::schema::tables::not_migrated;
 
 /// Fails if a new name seems to replace a recorded one.
 pub(super) fn check_renames(handlers: &[&Registration], recorded: &[Record], schema: Option<&str>) -> sqlx::Result<()> {
-    let new = handlers.iter().filter(|entry| !recorded.iter().any(|old| old.name == entry.handler.consumer));
-    let suspects: Vec<_> = new.filter_map(|entry| Suspect::find(entry, handlers, recorded)).collect();
+    let is_new = |entry: &&Registration| !recorded.iter().any(|old| old.name == entry.handler.consumer);
+    let new: Vec<_> = handlers.iter().copied().filter(is_new).collect();
+    if new.is_empty() {
+        return Ok(());
+    }
+    let lost = find_lost_names(handlers, recorded);
+    let suspects: Vec<_> = new.into_iter().filter_map(|new| Suspect::find(new, handlers, recorded, &lost)).collect();
     if suspects.is_empty() { Ok(()) } else { Err(not_migrated(describe_renames(&suspects, schema))) }
 }
 
 /// A handler whose name is new, and the recorded names that it may have had before.
 struct Suspect<'a> {
-    name: &'static str,
-    has_default_name: bool,
+    handler: &'a Handler,
     /// The old names that the program lacks.
     missing: BTreeSet<&'a str>,
     /// Those that it still links from another package.
     linked: BTreeSet<&'a str>,
+    /// Whether its own module has lost a default name. It is then refused under any new name.
+    has_lost_neighbour: bool,
 }
 
 impl<'a> Suspect<'a> {
-    fn find(new: &Registration, handlers: &[&Registration], recorded: &'a [Record]) -> Option<Self> {
+    fn find(
+        new: &'a Registration,
+        handlers: &[&Registration],
+        recorded: &'a [Record],
+        lost: &[LostName<'a>],
+    ) -> Option<Self> {
         let (mut missing, mut linked) = (BTreeSet::new(), BTreeSet::new());
         for old in recorded.iter().filter(|old| may_have_changed_package(new, old) || may_be_renamed(new, old)) {
             match handlers.iter().find(|entry| entry.handler.consumer == old.name) {
@@ -42,8 +55,56 @@ impl<'a> Suspect<'a> {
                 _ => {}
             }
         }
-        let (name, has_default_name) = (new.handler.consumer, new.handler.has_default_name);
-        (!missing.is_empty() || !linked.is_empty()).then_some(Self { name, has_default_name, missing, linked })
+
+        let mut has_lost_neighbour = false;
+        for LostName { record, is_left_behind } in lost {
+            let is_neighbour = record.may_be_from_module_of(new);
+            if is_neighbour || (*is_left_behind && new.handler.has_default_name) {
+                missing.insert(record.name.as_str());
+            }
+            has_lost_neighbour |= is_neighbour;
+        }
+        let is_suspect = !missing.is_empty() || !linked.is_empty();
+        is_suspect.then_some(Self { handler: &new.handler, missing, linked, has_lost_neighbour })
+    }
+
+    /// Returns the question whether this is a rename, and its answers, one for each line.
+    fn describe(&self) -> Vec<String> {
+        const YES: &str = "- Yes, and the new name has had no real message or copied claim";
+
+        let as_consumer = |names| alternatives(names, |old| format!("`consumer = {old:?}`"));
+        let old_names = alternatives(&(&self.missing | &self.linked), |old| format!("`{old}`"));
+        let mut lines = vec![format!("Does `{}` do the work of {old_names}?", self.handler.consumer)];
+        if !self.missing.is_empty() {
+            lines.push(format!("{YES}: write {} in its attribute", as_consumer(&self.missing)));
+        }
+        if !self.linked.is_empty() {
+            lines.push(format!(
+                "{YES}: call the original, which this program also has, or delete that and write {}",
+                as_consumer(&self.linked)
+            ));
+        }
+        lines.push(self.describe_other_work());
+        lines
+    }
+
+    /// Returns the answer for a handler that is not the old one, while that lives on.
+    fn describe_other_work(&self) -> String {
+        let Handler { consumer, default_name, has_default_name, .. } = self.handler;
+        let mut steps = Vec::new();
+        if *has_default_name {
+            steps.push(format!("write `consumer = {consumer:?}`"));
+        } else if self.missing.contains(default_name) {
+            steps.push("keep this `consumer` and rename the function".to_owned());
+        }
+        // Without the last step, `removed!` would be the only advice, and the build with the old handler refuses that.
+        let answer = if self.has_lost_neighbour {
+            steps.push("first start that build with the old name as `consumer`".to_owned());
+            "No, and another build or branch has the old handler"
+        } else {
+            "No, it does other work"
+        };
+        format!("- {answer}: {}", steps.join(" here, but "))
     }
 }
 
@@ -56,58 +117,27 @@ fn may_have_changed_package(new: &Registration, old: &Record) -> bool {
 /// Returns whether the function may have had a recorded name in its own package.
 fn may_be_renamed(new: &Registration, old: &Record) -> bool {
     let may_be_old_name = if new.handler.has_default_name {
-        old.name.split_once('.').is_some_and(|(package, _)| package == new.package())
+        old.package() == Some(new.package())
     } else {
         old.name == new.handler.default_name
     };
-    // The package's other crates have handlers of their own, but a default name is followed between `src/main.rs` and
-    // `src/lib.rs`. If a record does not say which kind its name is, it counts as the new one's kind.
+    // The package's other crates have handlers of their own, but a default name is followed between a binary and a library
+    // with one name. If a record does not say which kind its name is, it counts as the new one's kind.
     let was_default_name = old.has_default_name().unwrap_or(new.handler.has_default_name);
     may_be_old_name && if was_default_name { old.may_have_crate_name_of(new) } else { old.may_be_from_crate_of(new) }
 }
 
 /// Returns the text of the refusal.
 ///
-/// The old name would skip the messages of other work, and the new one would repeat those of the same. So the question that
-/// decides between them comes before any line to copy.
+/// Each missing name has its own line for a removal, because removing one that another handler has replaced would hide that.
 fn describe_renames(suspects: &[Suspect<'_>], schema: Option<&str>) -> String {
-    let quoted = |names| alternatives(names, |old| format!("`{old}`"));
-    let as_consumer = |names| alternatives(names, |old| format!("`consumer = {old:?}`"));
-    let mut sentences =
-        vec![format!("a handler may have been renamed, and would then run old messages again{}", in_schema(schema))];
-    for Suspect { name, has_default_name, missing, linked } in suspects {
-        if !linked.is_empty() {
-            sentences.push(format!(
-                "Does `{name}` do the work of {}, which this program also has? If so, call that handler instead, or \
-                 delete it and give this one {}",
-                quoted(linked),
-                as_consumer(linked)
-            ));
-        }
-        if !missing.is_empty() {
-            sentences.push(format!(
-                "Does `{name}` do the work of {}? If so, give it {}, unless you have moved its claims or it has had a \
-                 real message under the new name",
-                quoted(missing),
-                as_consumer(missing)
-            ));
-        }
-        sentences.push(if *has_default_name {
-            format!("If it does none of that work, give it `consumer = {name:?}`")
-        } else {
-            "If it does none of that work, keep its `consumer` and rename its function".to_owned()
-        });
+    let mut lines: Vec<_> = suspects.iter().flat_map(Suspect::describe).collect();
+    let missing: BTreeSet<_> = suspects.iter().flat_map(|suspect| &suspect.missing).collect();
+    for old in &missing {
+        let work = if missing.len() == 1 { "the old work".to_owned() } else { format!("the work of `{old}`") };
+        lines.push(format!("- No, and {work} is gone or rolled back: add {}", removal(old)));
     }
-    let missing: BTreeSet<_> = suspects.iter().flat_map(|suspect| &suspect.missing).copied().collect();
-    if !missing.is_empty() {
-        sentences.push(format!(
-            "If the old work is gone, or you have moved or deleted its claims on purpose, add {} instead",
-            alternatives(&missing, |old| format!("`idempotent_runtime::removed!({old:?});`"))
-        ));
-        sentences.push(forget_a_draft(&quoted(&missing)));
-    }
-    sentences.push("Otherwise read \"Rename a handler\" in `idempotent_runtime::guide::changing`".to_owned());
-    sentences.join(". ")
+    ask("a handler may have been renamed, and would then run old messages again", &lines, schema)
 }
 
 fn alternatives(names: &BTreeSet<&str>, format: impl Fn(&str) -> String) -> String {

@@ -13,7 +13,6 @@ use tokio::time::{advance, sleep};
 
 use crate::Db;
 use crate::suite::harness::World;
-use crate::suite::harness::renamed_handlers::{KEYED, OLD, earlier_version};
 use crate::suite::harness::stepping::{run_until, step};
 use crate::suite::harness::tables::POSITIONS;
 
@@ -80,20 +79,4 @@ async fn a_migration_fails_once_three_probes_have_found_its_session_idle() {
 #[tokio::test]
 async fn a_migration_fails_an_hour_after_it_was_last_seen_running() {
     assert_gives_up_after(&[(3000, Probe::Active), (3599, Probe::Unanswered)]).await;
-}
-
-#[tokio::test]
-async fn a_start_that_cannot_read_the_names_warns_and_records_none() {
-    let world = World::new().await;
-    earlier_version(&world, &[KEYED], &[OLD]).await;
-    let proxy = Proxy::start(world.database.direct_url()).await;
-    let pool = Pool::<Db>::connect(proxy.url()).await.unwrap();
-    proxy.cut(Cut::Silent("FROM processed_messages_positions"));
-
-    let _clock = FrozenClock::start();
-    let mut migration = pin!(migrate(&pool));
-    assert!(run_until(migration.as_mut(), || !proxy.is_waiting()).await.is_none());
-    step(migration, 6, "never logged").await.expect("the read should time out").unwrap();
-    assert!(log::has_line(&["WARN", "cannot read the handlers' names"]), "{}", log::text());
-    migrate(&world.pool).await.unwrap_err();
 }

@@ -30,3 +30,4 @@ mod round_trips;
 mod session_clocks;
 mod transient;
 mod unfinished_requests;
+mod unreadable_records;

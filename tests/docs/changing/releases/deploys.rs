@@ -49,16 +49,3 @@ async fn an_account_that_can_only_read_gets_the_same_answer_and_records_nothing(
         assert_eq!(site.row_counts().await, before);
     }
 }
-
-#[tokio::test]
-async fn an_account_that_cannot_read_the_records_gets_a_warning_or_an_error() {
-    let (deployed, edited) = (Release::new(&[handler("fulfil", KEY)]), Release::new(&[handler("fulfil", NEW_KEY)]));
-    for site in Site::all_and_a_tenant().await.into_iter().filter(|site| !site.is_sqlite()) {
-        site.run(&deployed, &[]).await;
-        match site.with_account("SELECT", &["processed_messages"]).await.try_run(&edited, &[]).await {
-            Ok(log) => assert!(log.contains("cannot read"), "{log}"),
-            // MariaDB hides the table from such an account, which may not create it.
-            Err(error) => assert!(site.url.starts_with("mysql") && error.contains("1142"), "{error}"),
-        }
-    }
-}

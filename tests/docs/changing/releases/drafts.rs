@@ -22,11 +22,15 @@ fn keyed(name: &str, prefix: &str) -> Release {
 async fn the_right_version_starts_after_a_draft_of_its_key_or_name() {
     let right = keyed("fulfil", "");
     let edited_bill = Release::new(&[handler("fulfil", KEY), handler("bill", r#"key = "v2:{event.id}""#)]);
-    for (draft, name) in [(keyed("fulfil", "try-"), "shop.fulfil"), (keyed("ship", ""), "shop.ship")] {
+    let drafts = [
+        (keyed("fulfil", "try-"), "shop.fulfil", "Forget a draft"),
+        (keyed("ship", ""), "shop.ship", "Rename a handler"),
+    ];
+    for (draft, name, page) in drafts {
         for site in Site::all().await {
             site.run(&draft, &events(1)).await;
             let error = site.refusal(&right, &events(1)).await;
-            assert!(error.contains("Forget a draft") && error.contains(name) && !error.contains("schema"), "{error}");
+            assert!(error.contains(page) && error.contains(name) && !error.contains("schema"), "{error}");
 
             site.execute(&forget(name)).await;
             assert_eq!(site.run(&right, &events(2)).await, "");
@@ -49,7 +53,8 @@ async fn two_branches_that_each_add_a_handler_take_turns_once_they_state_its_nam
         site.run(&mail, &events(1)).await;
         let error = site.refusal(&ship, &events(1)).await.replace('\\', "");
         assert!(error.contains(r#"`consumer = "shop.ship"`"#), "{error}");
-        for release in [&stated[1], &mail, &stated[1], &stated[0]] {
+        site.refusal(&stated[1], &events(1)).await;
+        for release in [&stated[0], &stated[1], &mail, &stated[1], &stated[0]] {
             assert_eq!(site.run(release, &events(2)).await, "");
         }
         for name in ["bill", "mail", "ship"] {

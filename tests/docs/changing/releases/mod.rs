@@ -4,6 +4,7 @@ mod binaries;
 mod deploys;
 mod drafts;
 mod edits;
+mod lost_names;
 mod moves;
 mod procedures;
 mod purge_jobs;
@@ -15,6 +16,7 @@ mod service;
 mod shared_names;
 mod site;
 mod starts;
+mod unreadable;
 
 use self::release::{Crate, LIBRARY, MIGRATE, Release, SHOP};
 use self::service::Event;

@@ -13,12 +13,18 @@ fn bill(origin: Crate, module: &str, options: &str) -> Release {
 async fn a_default_name_is_refused_after_a_move_until_it_is_stated() {
     let deployed = bill(SHOP, "orders", "");
     let without_it = Release::new(&[removed("shop.bill")]);
-    for (origin, module) in [(SHOP, "billing"), (LIBRARY, "orders"), (Crate { name: "worker", ..SHOP }, "orders")] {
+    let targets = [
+        (SHOP, "billing", "another module"),
+        (LIBRARY, "orders", "`src/main.rs`"),
+        (Crate { name: "worker", ..SHOP }, "orders", "library `shop`"),
+    ];
+    for (origin, module, place) in targets {
         let (moved, stated) = (bill(origin, module, ""), bill(origin, module, STATED));
         for site in Site::all_and_a_tenant().await {
             site.run(&deployed, &events(2)).await;
             let error = site.refusal(&moved, &events(3)).await;
             assert_eq!(advised(&error, "consumer ="), STATED);
+            assert!(error.contains(place), "{error}");
             // This is the check before a deploy.
             assert_eq!(site.read_only().await.refusal(&moved, &[]).await, error);
             site.run(&without_it, &[]).await;
@@ -46,7 +52,7 @@ async fn a_new_tenant_refuses_the_rollback_of_a_move_only_if_that_deploy_also_st
 
     in_one_deploy.run(&moved, &events(2)).await;
     let error = in_one_deploy.refusal(&default, &events(3)).await;
-    assert!(error.contains(r#"schema "tenant_a""#) && error.contains("Forget a draft"), "{error}");
+    assert!(error.contains(r#"schema "tenant_a""#) && error.contains("Rename a handler"), "{error}");
     in_one_deploy.execute(&forget_in_tenant_a("shop.bill")).await;
     assert_eq!(in_one_deploy.run(&default, &events(3)).await, "");
     assert_eq!(in_one_deploy.run(&moved, &events(4)).await, "");

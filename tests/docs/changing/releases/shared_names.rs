@@ -4,27 +4,35 @@ use futures_util::future::join_all;
 use idempotent_runtime::Claim;
 
 use super::super::Recipes;
-use super::{Crate, LIBRARY, Release, SHOP, Site, doing, events, has_warning_of_the_library, removed};
+use super::{
+    Crate, Handler, LIBRARY, Release, SHOP, Site, advised, doing, events, has_warning_of_the_library, removed,
+};
 
 const NAME: &str = "shop.handle";
 const STATED: &str = r#"consumer = "shop.handle""#;
-const OWN_NAME: &str = r#"consumer = "shop.ship""#;
 
 /// Returns a binary with a function `handle`, whose effects are stored under the name `work`.
 fn binary(name: &'static str, work: &str, options: &str) -> Release {
     Release::of(Crate { name, ..SHOP }, &[doing(work, "handle", options)])
 }
 
-/// Checks that `release` is refused because of a module of the crate `other`.
-async fn assert_is_refused(site: &Site, release: &Release, other: &str) {
+/// Checks that `release` is refused because its name has started in `place`. Returns the error.
+async fn assert_is_refused(site: &Site, release: &Release, place: &str) -> String {
     let error = site.refusal(release, &events(3)).await;
-    let has_parts = [&format!("`{NAME}`"), &format!("named `{other}`"), STATED].iter().all(|part| error.contains(part));
-    assert!(has_parts, "{error}");
+    assert!([&format!("`{NAME}`"), place, STATED].iter().all(|part| error.contains(part)), "{error}");
+    error
+}
+
+/// Returns the items that a refusal's answer for other work makes of a function `handle`, whose work is `ship`.
+fn as_advised(error: &str) -> [Handler; 2] {
+    let answer = error.lines().find(|line| line.contains("other work")).expect(error);
+    let removal = Handler { source: advised(answer, "idempotent_runtime::").to_owned(), call: String::new() };
+    [doing("ship", "handle", advised(answer, "consumer =")), removal]
 }
 
 #[track_caller]
 fn assert_warns(log: &str, other: &str) {
-    let parts = ["WARN", &format!("`{NAME}`"), &format!("named `{other}`"), STATED];
+    let parts = ["WARN", &format!("`{NAME}`"), &format!("library `{other}`"), STATED];
     assert!(parts.iter().all(|part| log.contains(part)) && log.lines().count() == 1, "{log}");
 }
 
@@ -32,15 +40,14 @@ fn assert_warns(log: &str, other: &str) {
 #[tokio::test]
 async fn other_work_is_refused_until_it_has_its_own_name() {
     let [deployed, stated] = ["", STATED].map(|options| Release::of(LIBRARY, &[doing("bill", "handle", options)]));
-    for origin in [Crate { name: "worker", ..SHOP }, LIBRARY] {
+    for (origin, place) in [(Crate { name: "worker", ..SHOP }, "library `shop`"), (LIBRARY, "another module")] {
         let other = Release::of(origin, &[doing("ship", "handle", "").in_module("shipping")]);
-        let named = Release::of(origin, &[doing("ship", "ship", OWN_NAME).in_module("shipping")]);
         for site in Site::all_and_a_tenant().await {
             site.run(&deployed, &events(2)).await;
             // The refusal records nothing, so it stands, and the deployed program notices nothing.
-            for _ in 0..2 {
-                assert_is_refused(&site, &other, "shop").await;
-            }
+            assert_is_refused(&site, &other, place).await;
+            let items = as_advised(&assert_is_refused(&site, &other, place).await);
+            let named = Release::of(origin, &[items[0].clone().in_module("shipping"), items[1].clone()]);
             for release in [&deployed, &named, &stated] {
                 assert_eq!(site.run(release, &events(3)).await, "");
             }
@@ -54,17 +61,15 @@ async fn other_work_is_refused_until_it_has_its_own_name() {
 #[tokio::test]
 async fn a_new_binary_that_starts_first_gives_the_name_back() {
     let (a, stated_a, b) = (binary("a", "bill", ""), binary("a", "bill", STATED), binary("b", "ship", ""));
-    let named_b = binary("b", "ship", OWN_NAME);
-    let renamed_b = Release::of(Crate { name: "b", ..SHOP }, &[doing("ship", "ship", OWN_NAME)]);
     let [new, old] = Site::tenants(["tenant_a", "tenant_b"]).await;
     old.run(&a, &events(2)).await;
     new.run(&b, &[]).await;
-    assert_is_refused(&new, &a, "b").await;
+    assert_is_refused(&new, &a, "library `b`").await;
 
-    let error = new.refusal(&named_b, &events(3)).await;
-    assert!(error.contains("rename its function"), "{error}");
+    let error = assert_is_refused(&old, &b, "library `a`").await;
+    let named_b = Release::of(Crate { name: "b", ..SHOP }, &as_advised(&error));
     for site in [new, old] {
-        for release in [&stated_a, &renamed_b] {
+        for release in [&named_b, &stated_a] {
             assert_eq!(site.run(release, &events(3)).await, "");
         }
         site.assert_effects("bill", &events(3)).await;
@@ -120,7 +125,7 @@ async fn of_two_modules_of_one_crate_that_were_both_deployed_the_second_is_refus
         for site in Site::all_and_a_tenant().await {
             deploy_collision(&site, &bill, &stated_ship).await;
             assert_eq!(site.run(first, &events(2)).await, "");
-            assert_is_refused(&site, second, "shop").await;
+            assert_is_refused(&site, second, "another module").await;
             correct_collision(&site, &corrected).await;
         }
     }
@@ -139,7 +144,7 @@ async fn a_module_that_two_binaries_include_is_refused_at_a_new_tenant_until_it_
     assert_warns(&old.run(&b, &events(2)).await, "a");
 
     new.run(&a, &events(2)).await;
-    assert_is_refused(&new, &b, "a").await;
+    assert_is_refused(&new, &b, "library `a`").await;
     assert!(new.refusal(&b, &[]).await.contains(r#"schema "tenant_a""#));
     for site in [&[new, old][..], &Site::all().await].concat() {
         for release in &stated {
@@ -168,7 +173,7 @@ async fn of_two_binaries_that_start_together_exactly_one_runs() {
             let ([Ok(log), Err(error)] | [Err(error), Ok(log)]) = &results[..] else {
                 panic!("{}: {results:?}", site.url)
             };
-            assert!(!has_warning_of_the_library(log) && error.contains("started in another module"), "{results:?}");
+            assert!(!has_warning_of_the_library(log) && error.contains("started in the binary"), "{results:?}");
             let restarts = start().await;
             assert!(restarts.iter().map(Result::is_ok).eq(results.iter().map(Result::is_ok)), "{restarts:?}");
             assert_eq!(site.count("processed_messages_positions").await, 1);

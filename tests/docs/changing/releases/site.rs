@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use idempotent_runtime::Claim;
-use sqlx::{AnyPool, AssertSqlSafe};
+use sqlx::{AnyConnection, AnyPool, AssertSqlSafe};
 use tokio::process::Command;
 use url::Url;
 
@@ -94,6 +94,22 @@ impl Site {
             return Self { url: self.url.replace("mode=rwc", "mode=ro"), ..self.clone() };
         }
         self.with_account("SELECT", &["processed_messages", "processed_messages_positions"]).await
+    }
+
+    /// Keeps every other session from reading the records, until the connection is dropped.
+    pub(super) async fn lock_records(&self) -> AnyConnection {
+        let lock = if self.is_mariadb() {
+            "LOCK TABLES processed_messages_positions WRITE"
+        } else {
+            "BEGIN; LOCK TABLE processed_messages_positions"
+        };
+        let mut connection = self.pool.acquire().await.unwrap().detach();
+        sqlx::raw_sql(lock).execute(&mut connection).await.unwrap();
+        connection
+    }
+
+    pub(super) fn is_mariadb(&self) -> bool {
+        self.url.starts_with("mysql")
     }
 
     pub(super) fn is_sqlite(&self) -> bool {

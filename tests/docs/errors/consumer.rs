@@ -1,15 +1,15 @@
 //! The page's consumer. It is compiled once for each database, whose module has the outages.
 
+use std::cell::{Cell, RefCell};
 use std::future::pending;
-use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::{env, io};
 
-use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
 use idempotent_runtime::{Outcome, dead_letter, migrate};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
-use servers::eventually;
+use servers::{eventually, log};
 use sqlx::{AssertSqlSafe, Executor as _};
 use tokio::process::Command;
 
@@ -24,6 +24,13 @@ pub(super) const MAX_ATTEMPTS: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(10);
 /// Only a call that hangs reaches this, through [`skip`].
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+thread_local! {
+    /// One for each body that has hung. It can be upgraded until that body is dropped.
+    static HUNG_BODIES: RefCell<Vec<Weak<()>>> = const { RefCell::new(Vec::new()) };
+    /// Asks the test to drop the consumer, as the end of its process would.
+    static HAS_CRASHED: Cell<bool> = const { Cell::new(false) };
+}
 
 /// Moves the runtime's clock forward, and leaves it running.
 pub(super) fn skip(time: Duration) {
@@ -41,12 +48,18 @@ async fn handle(pool: &PgPool, message: &Message) -> anyhow::Result<Outcome<()>>
             Body::Rejects => Err(dead_letter("invalid")),
             Body::MissesAFile => Err(io::Error::from(io::ErrorKind::NotFound).into()),
             Body::Hangs => {
+                let alive = Arc::new(());
+                HUNG_BODIES.with_borrow_mut(|bodies| bodies.push(Arc::downgrade(&alive)));
                 skip(TIMEOUT);
                 pending().await
             }
             Body::Executes(sql) => tx.execute(sql).await.map(drop),
-            Body::Panics(attempts) if attempt <= attempts => panic!("the worker dies"),
-            Body::Succeeds | Body::Panics(_) => Ok(()),
+            Body::Panics(attempts) if attempt <= attempts => panic!("a bug in the handler"),
+            Body::Crashes(attempts) if attempt <= attempts => {
+                HAS_CRASHED.set(true);
+                pending().await
+            }
+            Body::Succeeds | Body::Panics(_) | Body::Crashes(_) => Ok(()),
         }
     })
     .await;
@@ -178,16 +191,66 @@ async fn an_outage_costs_one_message_an_attempt_for_each_worker() {
 }
 
 #[tokio::test]
+async fn a_panic_is_a_failed_attempt_and_ends_no_worker() {
+    let database = new_database().await;
+    let pool = create_tables(database.url()).await;
+    let queue = Arc::new(Queue::default());
+    let (always, until_the_last_attempt) = (Body::Panics(u32::MAX), Body::Panics(MAX_ATTEMPTS - 1));
+    queue.send(&[always, until_the_last_attempt]);
+    queue.send(&[Body::Succeeds; 10]);
+
+    let workers = (1..MAX_ATTEMPTS).map(|_| {
+        let (pool, queue) = (pool.clone(), Arc::clone(&queue));
+        tokio::spawn(async move { run(&pool, &queue).await })
+    });
+    try_join_all(workers).await.expect("no worker ends, which would cost the others' messages an attempt");
+
+    assert_eq!(queue.state().dead_letters, [(always, MAX_ATTEMPTS)]);
+    assert_eq!(effects(&pool).await, Vec::from_iter(1..12));
+}
+
+#[tokio::test]
+async fn a_timeout_drops_the_delivery() {
+    let database = new_database().await;
+    let pool = create_tables(database.url()).await;
+    let queue = Queue::default();
+    queue.send(&[Body::Hangs, Body::Succeeds]);
+    let dropped = || HUNG_BODIES.with_borrow(|bodies| bodies.iter().filter(|body| body.upgrade().is_none()).count());
+    // On SQLite, a delivery that lived on in a task would keep the write lock, and the pause would never end.
+    let outlived = async {
+        while dropped() >= queue.state().failures as usize {
+            sleep(PAUSE).await;
+        }
+    };
+    tokio::select! {
+        () = run(&pool, &queue) => {}
+        () = outlived => panic!("a delivery has outlived its timeout"),
+    }
+
+    assert_eq!(dropped(), MAX_ATTEMPTS as usize);
+    assert_eq!(queue.state().dead_letters, [(Body::Hangs, MAX_ATTEMPTS)]);
+    assert_eq!(effects(&pool).await, [1]);
+}
+
+/// Runs the page's consumer until the queue is empty or a body kills it.
+async fn ends_in_a_crash(pool: &PgPool, queue: &Queue) -> bool {
+    tokio::select! {
+        () = run(pool, queue) => false,
+        () = eventually("the consumer ends", async || HAS_CRASHED.take()) => true,
+    }
+}
+
+#[tokio::test]
 async fn a_message_that_always_kills_the_worker_is_dead_lettered_after_its_last_attempt() {
     let database = new_database().await;
     let pool = create_tables(database.url()).await;
     let queue = Queue::default();
-    let (always, until_the_last_attempt) = (Body::Panics(u32::MAX), Body::Panics(MAX_ATTEMPTS - 1));
+    let (always, until_the_last_attempt) = (Body::Crashes(u32::MAX), Body::Crashes(MAX_ATTEMPTS - 1));
     queue.send(&[always, until_the_last_attempt, Body::Succeeds]);
 
     let expected_crashes = MAX_ATTEMPTS + (MAX_ATTEMPTS - 1);
     let mut crashes = 0;
-    while AssertUnwindSafe(run(&pool, &queue)).catch_unwind().await.is_err() {
+    while ends_in_a_crash(&pool, &queue).await {
         crashes += 1;
         assert!(crashes <= expected_crashes, "a message runs after its last attempt");
         queue.requeue_in_flight();
@@ -196,6 +259,29 @@ async fn a_message_that_always_kills_the_worker_is_dead_lettered_after_its_last_
     assert_eq!(crashes, expected_crashes);
     assert_eq!(queue.state().dead_letters, [(always, MAX_ATTEMPTS + 1)]);
     assert_eq!(effects(&pool).await, [1, 2]);
+}
+
+#[tokio::test]
+async fn a_message_that_committed_just_before_its_last_crash_is_logged_and_can_be_redriven() {
+    let database = new_database().await;
+    let pool = create_tables(database.url()).await;
+    let queue = Queue::default();
+    queue.send(&[Body::Succeeds]);
+    for _ in 1..MAX_ATTEMPTS {
+        queue.receive().await.unwrap();
+        queue.requeue_in_flight();
+    }
+    let message = queue.receive().await.unwrap().unwrap();
+    assert!(handle(&pool, &message).await.unwrap().is_processed());
+    queue.requeue_in_flight();
+
+    log::start();
+    run(&pool, &queue).await;
+    assert_eq!(queue.state().dead_letters, [(Body::Succeeds, MAX_ATTEMPTS + 1)]);
+    assert!(log::has_line(&["WARN", module_path!(), " 0 "]), "{}", log::text());
+
+    assert!(handle(&pool, &message).await.unwrap().is_duplicate());
+    assert_eq!(effects(&pool).await, [0]);
 }
 
 #[tokio::test]

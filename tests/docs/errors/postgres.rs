@@ -6,7 +6,7 @@ mod consumer;
 use std::time::{Duration, Instant};
 
 use metrics_util::debugging::DebuggingRecorder;
-use servers::{Database, Server, eventually};
+use servers::{Cut, Database, Proxy, Server, eventually};
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 use sqlx::{Connection as _, Executor as _, PgConnection, PgPool, Postgres as Db};
 
@@ -127,6 +127,38 @@ async fn the_only_synchronous_standby_is_down() {
 
     assert_eq!(queue.state().dead_letters, []);
     assert_eq!(effects(&owner).await, [1, 2, 3]);
+}
+
+#[tokio::test]
+async fn a_probe_whose_connection_falls_silent_waits_for_its_own_claim_until_the_server_drops_the_session() {
+    const BLOCKERS: &str =
+        "SELECT unnest(pg_blocking_pids(pid)) FROM pg_stat_activity WHERE datname = current_database()";
+
+    let database = new_database().await;
+    create_tables(database.direct_url()).await.close().await;
+    let proxy = Proxy::start(database.direct_url()).await;
+    let pool = PgPool::connect(proxy.url()).await.unwrap();
+    // A pool's timeouts would fire when the clock skips.
+    let mut observer = PgConnection::connect(database.direct_url()).await.unwrap();
+    let queue = Queue::default();
+    queue.send(&[Body::Rejects, Body::Succeeds]);
+
+    // The first message rolls back, so the first commit is the probe's.
+    proxy.cut(Cut::Silent("COMMIT"));
+    tokio::join!(run(&pool, &queue), async {
+        eventually("the probe's commit is lost", async || !proxy.is_waiting()).await;
+        skip(Duration::from_mins(2));
+        let mut blocker: Option<i32> = None;
+        eventually("a retry waits for the claim", async || {
+            blocker = sqlx::query_scalar(BLOCKERS).fetch_optional(&mut observer).await.unwrap();
+            blocker.is_some()
+        })
+        .await;
+        sqlx::query("SELECT pg_terminate_backend($1)").bind(blocker).execute(&mut observer).await.unwrap();
+    });
+
+    assert_eq!(queue.state().dead_letters, [(Body::Rejects, 1)]);
+    assert_eq!(effects(&pool).await, [1]);
 }
 
 #[tokio::test]

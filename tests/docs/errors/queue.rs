@@ -15,6 +15,8 @@ pub(super) enum Body {
     Executes(&'static str),
     /// Panics in this many attempts, and then succeeds.
     Panics(u32),
+    /// Kills its process in this many attempts, and then succeeds.
+    Crashes(u32),
 }
 
 #[derive(Clone, Copy, Debug)]

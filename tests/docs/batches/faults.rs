@@ -1,4 +1,4 @@
-//! Whatever fails in a chunk, each entry ends with one effect or with one dead letter.
+//! Whatever fails in a chunk, each entry has one effect, or is stored once for a repair.
 
 use std::assert_matches;
 use std::cell::{Cell, RefCell};
@@ -41,12 +41,12 @@ struct Chunk {
     consumer: &'static str,
     has_backed_off: Cell<bool>,
     /// The number of each entry that was reported.
-    dead_letters: RefCell<Vec<usize>>,
+    repairs: RefCell<Vec<usize>>,
 }
 
 #[expect(clippy::unused_async, reason = "the page awaits it")]
-async fn store_dead_letter(_: &PgPool, entry: &Entry, _: &sqlx::Error) {
-    entry.chunk.dead_letters.borrow_mut().push(entry.number);
+async fn store_for_repair(_: &PgPool, entry: &Entry, _: &sqlx::Error) {
+    entry.chunk.repairs.borrow_mut().push(entry.number);
 }
 
 async fn book_entries(pool: &PgPool, entries: &[Entry]) -> Result<Vec<Outcome<()>>, BatchError<(), sqlx::Error>> {
@@ -87,7 +87,7 @@ impl Ledger {
         Self { pool, _database: database, _clock: FrozenClock::start() }
     }
 
-    /// Finishes a chunk as the page says to, checks each entry, and returns the numbers of the dead letters.
+    /// Finishes a chunk as the page says to, checks each entry, and returns the numbers that need a repair.
     async fn finish(&self, bodies: &[Body], accounts: usize) -> Vec<usize> {
         self.pool.execute("DELETE FROM effects").await.unwrap();
         let chunk = Rc::new(Chunk::new());
@@ -98,15 +98,15 @@ impl Ledger {
         }
         assert!(pending.is_empty());
 
-        let (effects, mut dead_letters) = (self.effects().await, chunk.dead_letters.take());
-        dead_letters.sort_unstable();
-        let context = format!("{bodies:?} in {accounts} accounts: effects {effects:?}, dead letters {dead_letters:?}");
+        let (effects, mut repairs) = (self.effects().await, chunk.repairs.take());
+        repairs.sort_unstable();
+        let context = format!("{bodies:?} in {accounts} accounts: effects {effects:?}, repairs {repairs:?}");
         for number in 0..bodies.len() {
             let count = |numbers: &[usize]| numbers.iter().filter(|other| **other == number).count();
-            // A body that ends the transaction can leave a dead letter with its effect.
-            assert_matches!((count(&effects), count(&dead_letters)), (1, 0) | (0 | 1, 1), "{number} of {context}");
+            // A body that ends the transaction can leave a stored entry with its effect.
+            assert_matches!((count(&effects), count(&repairs)), (1, 0) | (0 | 1, 1), "{number} of {context}");
         }
-        dead_letters
+        repairs
     }
 
     async fn effects(&self) -> Vec<usize> {
@@ -118,7 +118,7 @@ impl Ledger {
 impl Chunk {
     fn new() -> Self {
         let consumer = format!("chunk-{:x}", fastrand::u64(..)).leak();
-        Self { consumer, has_backed_off: Cell::new(false), dead_letters: RefCell::default() }
+        Self { consumer, has_backed_off: Cell::new(false), repairs: RefCell::default() }
     }
 
     /// Numbers the entries from zero, and deals them out to the accounts.
@@ -129,7 +129,7 @@ impl Chunk {
 }
 
 #[tokio::test]
-async fn an_early_commit_after_a_retryable_error_is_dead_lettered() {
+async fn an_early_commit_after_a_retryable_error_is_stored_for_a_repair() {
     let ledger = Ledger::new().await;
     assert_eq!(ledger.finish(&[Retryable, Commit], 2).await, [1]);
     if Db::NAME == "MySQL" {
@@ -141,13 +141,13 @@ async fn an_early_commit_after_a_retryable_error_is_dead_lettered() {
 #[tokio::test]
 async fn a_rollback_after_a_retryable_error_doubles_no_effect() {
     let ledger = Ledger::new().await;
-    let dead_letters = match Db::NAME {
+    let repairs = match Db::NAME {
         "PostgreSQL" => vec![7, 8],
         "MySQL" => vec![],
         _ => vec![7],
     };
     let bodies = [Retryable, Good, Good, Good, Good, Good, Good, RollbackThenWrite, Good];
-    assert_eq!(ledger.finish(&bodies, bodies.len()).await, dead_letters);
+    assert_eq!(ledger.finish(&bodies, bodies.len()).await, repairs);
 }
 
 #[tokio::test]
@@ -181,5 +181,5 @@ async fn an_outage_leaves_every_entry_pending() {
 
     ledger.pool.execute("ALTER TABLE away RENAME TO processed_messages_positions").await.unwrap();
     finish_chunk(&ledger.pool, &mut pending).await.unwrap();
-    assert_eq!((ledger.effects().await, chunk.dead_letters.take()), (vec![0, 2], vec![1]));
+    assert_eq!((ledger.effects().await, chunk.repairs.take()), (vec![0, 2], vec![1]));
 }

@@ -1,14 +1,14 @@
-/// Delivers the entries, and removes each from `pending` once it is applied, skipped or
-/// dead-lettered. After an `Err`, back off and call this again with what is left in `pending`.
+/// Delivers the entries, and removes each from `pending` once it is applied, skipped or stored
+/// for a repair. After an `Err`, back off and call this again with what is left.
 async fn finish_chunk(pool: &PgPool, pending: &mut Vec<Entry>) -> sqlx::Result<()> {
     while !pending.is_empty() {
         let results = per_message(book_entries(pool, pending).await)?;
-        let mut dead_letters = Vec::new();
+        let mut repairs = Vec::new();
         let mut retryable = None;
         for (entry, result) in std::mem::take(pending).into_iter().zip(results) {
             let Err(error) = result else { continue };
             match (Disposition::of(&error), Error::find(&error)) {
-                (Disposition::DeadLetter, _) => dead_letters.push((entry, error)),
+                (Disposition::DeadLetter, _) => repairs.push((entry, error)),
                 // This entry was only held back, so it is no reason to back off.
                 (_, Some(Error::PredecessorFailed { .. })) => pending.push(entry),
                 (Disposition::Retry, _) => {
@@ -18,8 +18,8 @@ async fn finish_chunk(pool: &PgPool, pending: &mut Vec<Entry>) -> sqlx::Result<(
                 }
             }
         }
-        for (entry, error) in dead_letters {
-            store_dead_letter(pool, &entry, &error).await; // Your own function.
+        for (entry, error) in repairs {
+            store_for_repair(pool, &entry, &error).await; // Your own function.
         }
         if let Some(error) = retryable {
             return Err(error);

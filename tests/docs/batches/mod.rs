@@ -11,15 +11,15 @@ use crate::harness::fixture::Fixture;
 
 include_page!("batches");
 
-async fn with_dead_letters() -> Fixture {
+async fn with_repairs() -> Fixture {
     let db = Fixture::new().await;
-    db.execute("CREATE TABLE dead_letters (account bigint, number bigint, error text)").await;
-    db.execute("GRANT INSERT ON dead_letters TO app").await;
+    db.execute("CREATE TABLE repairs (account bigint, number bigint, error text)").await;
+    db.execute("GRANT INSERT ON repairs TO app").await;
     db
 }
 
-async fn store_dead_letter(pool: &PgPool, entry: &Entry, error: &sqlx::Error) {
-    let insert = sqlx::query("INSERT INTO dead_letters VALUES ($1, $2, $3)");
+async fn store_for_repair(pool: &PgPool, entry: &Entry, error: &sqlx::Error) {
+    let insert = sqlx::query("INSERT INTO repairs VALUES ($1, $2, $3)");
     insert.bind(entry.account).bind(entry.number).bind(error.to_string()).execute(pool).await.unwrap();
 }
 
@@ -46,18 +46,38 @@ async fn batches_skip_duplicates_and_commit_around_a_failure() {
 }
 
 #[tokio::test]
-async fn a_dead_letter_costs_no_later_message_of_its_entity() {
-    let db = with_dead_letters().await;
+async fn an_entry_that_cannot_run_costs_no_later_message_of_its_entity() {
+    let db = with_repairs().await;
     let mut first = vec![entry(1, 1, "bad"), entry(1, 2, "5"), entry(1, 3, "bad"), entry(1, 4, "5")];
     finish_chunk(&db.app, &mut first).await.unwrap();
     finish_chunk(&db.app, &mut vec![entry(1, 5, "5")]).await.unwrap();
     assert_eq!(db.count("payments").await, 3);
-    assert_eq!(db.count("dead_letters WHERE number IN (1, 3)").await, 2);
+    assert_eq!(db.count("repairs WHERE number IN (1, 3)").await, 2);
+}
+
+#[tokio::test]
+async fn an_entry_that_cannot_run_is_booked_by_its_repair_and_not_by_a_redrive() {
+    let db = with_repairs().await;
+    finish_chunk(&db.app, &mut vec![entry(1, 1, "10"), entry(1, 2, "2O"), entry(1, 3, "30")]).await.unwrap();
+    let corrected = entry(1, 2, "20");
+    assert_eq!(book_entry(&db.app, &corrected).await.unwrap().as_str(), "stale");
+
+    // The position is past the entry, and the handler has no key, so settling it takes only its work.
+    let stored = sqlx::query_as("SELECT account, number FROM repairs").fetch_all(&db.owner).await.unwrap();
+    for (account, number) in stored {
+        assert_eq!((account, number), (corrected.account, corrected.number));
+        db.execute(&format!("INSERT INTO payments (account, cents) VALUES ({account}, {})", corrected.amount)).await;
+    }
+    finish_chunk(&db.app, &mut vec![corrected, entry(1, 4, "40")]).await.unwrap();
+
+    let booked = sqlx::query_scalar("SELECT cents FROM payments ORDER BY cents").fetch_all(&db.owner).await;
+    let booked: Vec<i64> = booked.unwrap();
+    assert_eq!(booked, [10, 20, 30, 40]);
 }
 
 #[tokio::test]
 async fn only_the_unsettled_entries_are_left_after_a_retryable_error() {
-    let db = with_dead_letters().await;
+    let db = with_repairs().await;
     db.execute(
         "INSERT INTO accounts VALUES (2, 0); ALTER TABLE payments ADD FOREIGN KEY (account) REFERENCES accounts",
     )
@@ -66,14 +86,14 @@ async fn only_the_unsettled_entries_are_left_after_a_retryable_error() {
     let error = finish_chunk(&db.app, &mut pending).await.unwrap_err();
     assert!(error.as_database_error().unwrap().is_foreign_key_violation(), "{error}");
     assert_eq!(pending.iter().map(|entry| (entry.account, entry.number)).collect::<Vec<_>>(), [(1, 1), (1, 2)]);
-    assert_eq!(db.count("dead_letters").await, 2);
+    assert_eq!(db.count("repairs").await, 2);
 
     db.execute("INSERT INTO accounts VALUES (1, 0)").await;
     finish_chunk(&db.app, &mut pending).await.unwrap();
-    assert_eq!((db.count("payments").await, db.count("dead_letters").await), (2, 2));
+    assert_eq!((db.count("payments").await, db.count("repairs").await), (2, 2));
 }
 
-/// This is why the page says to dead-letter all of them, and not to deliver them one at a time.
+/// This is why the page says to repair all of them, and not to deliver them one at a time.
 #[tokio::test]
 async fn an_early_commit_with_each_leaves_every_message_claimed() {
     let db = Fixture::new().await;

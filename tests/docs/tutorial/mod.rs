@@ -4,6 +4,7 @@ mod deployment;
 mod package;
 mod reader;
 mod redeliver;
+mod store_letter;
 
 use std::fs;
 

@@ -72,10 +72,10 @@ fn describe_moves(names: &[SharedName<'_>], schema: Option<&str>) -> String {
         let new_name = name.replacen('.', &format!(".{}.", module.replace("::", ".")), 1);
         lines.extend([
             format!("Is `{name}` in `{module}` the very handler that has started in {other_place}?"),
-            format!("- Yes, it has moved, or two binaries include it: write `consumer = {name:?}` in its attribute"),
+            format!("- Yes, it has moved, or both include its file: write `consumer = {name:?}` in its attribute"),
             format!(
                 "- No, it does other work, and has had no real message in any deployment: write `consumer = {new_name:?}`, \
-                 and beside the handler, {}",
+                 and unless one program has both, add {} to this module. The other keeps its claims",
                 removal(name)
             ),
         ]);

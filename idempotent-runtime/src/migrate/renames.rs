@@ -22,7 +22,11 @@ pub(super) fn check_renames(handlers: &[&Registration], recorded: &[Record], sch
     }
     let lost = find_lost_names(handlers, recorded);
     let suspects: Vec<_> = new.into_iter().filter_map(|new| Suspect::find(new, handlers, recorded, &lost)).collect();
-    if suspects.is_empty() { Ok(()) } else { Err(not_migrated(describe_renames(&suspects, schema))) }
+    if suspects.is_empty() {
+        return Ok(());
+    }
+    let lines: Vec<_> = suspects.iter().flat_map(Suspect::describe).collect();
+    Err(not_migrated(ask("a handler may have been renamed, and would then run old messages again", &lines, schema)))
 }
 
 /// A handler whose name is new, and the recorded names that it may have had before.
@@ -70,18 +74,26 @@ impl<'a> Suspect<'a> {
 
     /// Returns the question whether this is a rename, and its answers, one for each line.
     fn describe(&self) -> Vec<String> {
-        const YES: &str = "- Yes, and the new name has had no real message or copied claim";
-
         let as_consumer = |names| alternatives(names, |old| format!("`consumer = {old:?}`"));
-        let old_names = alternatives(&(&self.missing | &self.linked), |old| format!("`{old}`"));
-        let mut lines = vec![format!("Does `{}` do the work of {old_names}?", self.handler.consumer)];
-        if !self.missing.is_empty() {
-            lines.push(format!("{YES}: write {} in its attribute", as_consumer(&self.missing)));
-        }
+        let old_names = &self.missing | &self.linked;
+        let quoted = alternatives(&old_names, |old| format!("`{old}`"));
+        let mut lines = vec![format!("Does `{}` do the work of {quoted}?", self.handler.consumer)];
+
+        // A handler that merges two would run the other's messages again.
+        let yes = if old_names.len() == 1 { "Yes" } else { "Yes, of only one" };
+        let yes = format!("- {yes}, and the new name has had no real message or copied claim");
         if !self.linked.is_empty() {
             lines.push(format!(
-                "{YES}: call the original, which this program also has, or delete that and write {}",
+                "{yes}: call the original, which this program also has, or delete that and write {}",
                 as_consumer(&self.linked)
+            ));
+        }
+        if !self.missing.is_empty() {
+            lines.push(format!("{yes}: write {} in its attribute", as_consumer(&self.missing)));
+            let work = if self.missing.len() == 1 { "the old work" } else { "one name's work" };
+            lines.push(format!(
+                "- No, and {work} is gone or rolled back: add {} to the module",
+                alternatives(&self.missing, removal)
             ));
         }
         lines.push(self.describe_other_work());
@@ -99,7 +111,7 @@ impl<'a> Suspect<'a> {
         }
         // Without the last step, `removed!` would be the only advice, and the build with the old handler refuses that.
         let answer = if self.has_lost_neighbour {
-            steps.push("first start that build with the old name as `consumer`".to_owned());
+            steps.push("first start that build with the old name as `consumer`, and no new handler".to_owned());
             "No, and another build or branch has the old handler"
         } else {
             "No, it does other work"
@@ -125,19 +137,6 @@ fn may_be_renamed(new: &Registration, old: &Record) -> bool {
     // with one name. If a record does not say which kind its name is, it counts as the new one's kind.
     let was_default_name = old.has_default_name().unwrap_or(new.handler.has_default_name);
     may_be_old_name && if was_default_name { old.may_have_crate_name_of(new) } else { old.may_be_from_crate_of(new) }
-}
-
-/// Returns the text of the refusal.
-///
-/// Each missing name has its own line for a removal, because removing one that another handler has replaced would hide that.
-fn describe_renames(suspects: &[Suspect<'_>], schema: Option<&str>) -> String {
-    let mut lines: Vec<_> = suspects.iter().flat_map(Suspect::describe).collect();
-    let missing: BTreeSet<_> = suspects.iter().flat_map(|suspect| &suspect.missing).collect();
-    for old in &missing {
-        let work = if missing.len() == 1 { "the old work".to_owned() } else { format!("the work of `{old}`") };
-        lines.push(format!("- No, and {work} is gone or rolled back: add {}", removal(old)));
-    }
-    ask("a handler may have been renamed, and would then run old messages again", &lines, schema)
 }
 
 fn alternatives(names: &BTreeSet<&str>, format: impl Fn(&str) -> String) -> String {

@@ -42,6 +42,9 @@ use crate::outcome::Outcome;
 /// # }
 /// ```
 ///
+/// A delivery without `join` replaces a dead connection itself. So on a pool that only such deliveries use,
+/// `test_before_acquire(false)` saves sqlx's ping, which is a round trip.
+///
 /// # Rules for the handler
 ///
 /// `handler` must follow [the guide's rules](crate::guide::guarantees#rules-for-a-handler), or its writes can be lost or

@@ -66,7 +66,8 @@ use sqlx::{PgPool, PgTransaction};
 use tokio::time::{sleep, timeout};
 use tokio::{net::TcpListener, signal};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use tracing_subscriber::{filter::Targets, prelude::*};
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::prelude::*;
 
 const DATABASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A slow relay may already have the mail, so giving up sends it again. RFC 5321, section 4.5.3.2.6, advises this limit.
@@ -283,7 +284,10 @@ fn sighup_is_fatal() -> bool {
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     // The subscriber of `fmt::init` would panic if the terminal has closed.
-    let filter: Targets = env::var("RUST_LOG").as_deref().unwrap_or("info").parse().context("invalid RUST_LOG")?;
+    let filter = env::var("RUST_LOG").as_deref().unwrap_or("info").parse().unwrap_or_else(|error| {
+        log!("ignoring RUST_LOG: {error}");
+        Targets::new().with_default(LevelFilter::INFO)
+    });
     tracing_subscriber::registry().with(tracing_subscriber::fmt::layer()).with(filter).init();
     let mailer = Mailer::from_env()?;
     let pool = PgPool::connect(&env::var("DATABASE_URL").context("set DATABASE_URL")?).await?;

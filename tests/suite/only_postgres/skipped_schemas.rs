@@ -5,7 +5,7 @@ use servers::{Database, log};
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 
-/// A database with the tables in `public`, and an account without rights of its own.
+/// A database with the tables in `public`, and an account that may only read tables.
 struct Service {
     owner: PgPool,
     database: Database,
@@ -18,6 +18,7 @@ impl Service {
     async fn new() -> Self {
         let database = Database::postgres().await;
         let owner = PgPool::connect(database.direct_url()).await.unwrap();
+        owner.execute("ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO PUBLIC").await.unwrap();
         migrate(&owner).await.unwrap();
         Self { owner, database }
     }

@@ -18,8 +18,9 @@ impl Service {
     async fn new() -> Self {
         let database = Database::postgres().await;
         let owner = PgPool::connect(database.direct_url()).await.unwrap();
-        owner.execute("ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO PUBLIC").await.unwrap();
         migrate(&owner).await.unwrap();
+        owner.execute("GRANT SELECT ON processed_messages_positions TO PUBLIC").await.unwrap();
+        owner.execute("ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO PUBLIC").await.unwrap();
         Self { owner, database }
     }
 

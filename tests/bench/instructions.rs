@@ -1,4 +1,4 @@
-//! Counts the client's instructions for one delivery with callgrind. Unlike time, they hardly depend on other load.
+//! Counts the client's instructions for one delivery with callgrind. Other load changes them less than it does time.
 
 use std::fs;
 use std::path::Path;
